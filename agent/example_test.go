@@ -2,7 +2,6 @@ package agent_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -411,11 +409,7 @@ func ExampleTask_Listen() {
 }
 
 func acceptReceipt(_ context.Context, call kind.Call) (io.ReadCloser, error) {
-	if call.Unit == nil || call.Unit.GetUID() != call.Object.GetUID() {
-		reason := errors.New("only the letter itself may send its receipt")
-		return nil, apierrors.NewForbidden(letters.Kind().GroupResource(), call.Object.GetName(), reason)
-	}
-	fmt.Printf("%s: %s\n", call.Unit.GetName(), call.Body)
+	fmt.Printf("%s: %s\n", call.Object.GetName(), call.Body)
 	return nil, nil
 }
 
@@ -424,7 +418,7 @@ func sendReceipt(ctx context.Context, t *agent.Task[*Letter]) error {
 	return err
 }
 
-// This unit reports a result to a custom subresource, whose handler knows which unit calls.
+// This unit reports a result to a custom subresource, which no other unit can call for it.
 func ExampleTask_ClientFor() {
 	dataDir := orExit(os.MkdirTemp("", "agent"))
 	defer os.RemoveAll(dataDir)

@@ -53,12 +53,16 @@ func describeCaller(_ context.Context, call kind.Call) (io.ReadCloser, error) {
 	return io.NopCloser(response), nil
 }
 
-// withCaller adds the subresource caller with an audience, and plain without one.
+// withCaller adds the subresources caller and own with an audience, and plain without one. Only a kind of units gets own.
 func withCaller(k *kind.Kind, audience string) *kind.Kind {
-	return k.With(kind.Strategy{Handlers: map[string]kind.Handler{
-		"caller": {Audience: audience, Get: describeCaller, Post: describeCaller, Upgrade: describeCaller},
+	handlers := map[string]kind.Handler{
+		"caller": {Audience: audience, AnyObject: true, Get: describeCaller, Post: describeCaller, Upgrade: describeCaller},
 		"plain":  {Get: describeCaller},
-	}})
+	}
+	if k.Is(jobs.Kind()) {
+		handlers["own"] = kind.Handler{Audience: audience, Get: describeCaller}
+	}
+	return k.With(kind.Strategy{Handlers: handlers})
 }
 
 // callSite is a tokenSite whose jobs and machines have the subresources of withCaller, for the audience files.
@@ -206,6 +210,11 @@ func TestUnitTokenOpensOnlyItsHandlers(t *testing.T) {
 			require.NoError(t, err)
 		}
 		s.requireResponse(http.StatusOK, fromJob, "/apis/example.com/v1/namespaces/default/jobs/k/caller", token)
+		for _, version := range []string{"v1", "v1beta1"} {
+			siblings := "/apis/example.com/" + version + "/namespaces/default/jobs/"
+			s.requireResponse(http.StatusOK, fromJob, siblings+"j/own", token)
+			s.requireResponse(http.StatusForbidden, "only its own object", siblings+"k/own", token)
+		}
 		for _, object := range []string{"namespaces/other/jobs/k", "namespaces/other/jobs/absent", "jobs/k"} {
 			s.requireResponse(http.StatusForbidden, "its own namespace", "/apis/example.com/v1/"+object+"/caller", token)
 		}
@@ -308,6 +317,10 @@ func TestAudienceThatCannotWork(t *testing.T) {
 		"set Agents.Runs": func(cfg *controlplane.Config) {
 			cfg.Kinds = append(cfg.Kinds, vms.Kind())
 			cfg.Agents = []controlplane.Agents{{Kind: machines.Kind(), Units: vms.Kind(), Field: "spec.machine"}}
+		},
+		"set AnyObject": func(cfg *controlplane.Config) {
+			handlers := map[string]kind.Handler{"caller": {Audience: "files", Get: describeCaller}}
+			cfg.Kinds[0] = machines.Kind().With(kind.Strategy{Handlers: handlers})
 		},
 		"are cluster-scoped": func(cfg *controlplane.Config) {
 			cfg.Kinds, cfg.Agents[0].Runs = append(cfg.Kinds, global.Kind()), []agent.AnyUnits{agent.Units[*job]{Kind: global}}

@@ -32,9 +32,13 @@ type Handler struct {
 	Upgrade func(ctx context.Context, call Call) (io.ReadCloser, error)
 
 	// Audience also lets units call the subresource, with their bearer token for this audience in agent.Needs.Tokens. They need no role,
-	// although an authorizer can deny them. Any such unit may call any object in its own namespace, or any object of a cluster-scoped kind,
-	// so check Call.Unit. It is a DNS name in lowercase, and needs a control plane with Agents.Runs. Empty means that no unit may call.
+	// although an authorizer can deny them. A unit may call only its own object. It is a DNS name in lowercase, and needs a control plane
+	// with Agents.Runs. Empty means that no unit may call.
 	Audience string
+
+	// AnyObject lets each unit with a token for Audience call any object in its own namespace, or any object of a cluster-scoped kind. The
+	// handler must then check Call.Unit. A kind that is not a kind of units needs it.
+	AnyObject bool
 }
 
 // Call is a request to a [Handler]. A client sets Query, and Body or Input, and the server sets the rest.
@@ -65,6 +69,8 @@ func (k *Kind) checkHandlers() (problems []string) {
 			problems = append(problems, fmt.Sprintf("%q needs a Get or a Post function", name))
 		case h.Audience != "" && len(validation.IsDNS1123Subdomain(h.Audience)) > 0:
 			problems = append(problems, fmt.Sprintf("%q has the Audience %q, want a DNS name in lowercase", name, h.Audience))
+		case h.AnyObject && h.Audience == "":
+			problems = append(problems, fmt.Sprintf("%q has AnyObject, which needs an Audience", name))
 		}
 	}
 	return problems

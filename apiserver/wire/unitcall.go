@@ -19,7 +19,8 @@ import (
 // unitCall is a request from a unit to a kind.Handler with an Audience.
 type unitCall struct {
 	*unitcall.Caller
-	kind *kind.Kind // of the handler
+	kind      *kind.Kind // of the handler
+	anyObject bool
 }
 
 // identifyUnit returns nil unless a request has a unit's token and goes to a handler with an Audience. No authenticator accepts such a
@@ -50,12 +51,13 @@ func (h *Handler) identifyUnit(r *http.Request, segments []string) (*unitCall, e
 	case caller == nil:
 		return nil, nil
 	}
-	return &unitCall{Caller: caller, kind: k}, nil
+	return &unitCall{Caller: caller, kind: k, anyObject: k.Handlers[p.subresource].AnyObject}, nil
 }
 
 // confine returns the request with its unit, or a 403 status. These limits hold whatever an authorizer would allow.
 func (c *unitCall) confine(r *http.Request, segments []string) (*http.Request, error) {
 	a := requested(r, segments, c.User)
+	ownKind := c.Unit.GetObjectKind().GroupVersionKind().GroupKind() == c.kind.GroupVersionKind().GroupKind()
 	switch own := c.Unit.GetNamespace(); {
 	case r.Header.Get("Impersonate-User") != "":
 		return nil, authz.Forbidden(a, "a unit cannot impersonate a user")
@@ -65,6 +67,8 @@ func (c *unitCall) confine(r *http.Request, segments []string) (*http.Request, e
 		return nil, authz.Forbidden(a, "a cluster-scoped unit may call only cluster-scoped objects")
 	case c.kind.Namespaced && own != a.Namespace:
 		return nil, authz.Forbidden(a, fmt.Sprintf("a unit may call only objects in its own namespace, %q", own))
+	case !c.anyObject && (!ownKind || a.Name != c.Unit.GetName()):
+		return nil, authz.Forbidden(a, "a unit may call only its own object, unless the handler has AnyObject")
 	}
 	return r.WithContext(unitcall.With(r.Context(), c.Unit, &a)), nil
 }

@@ -112,6 +112,9 @@ func (p *Pools) checkAudiences(kinds []*kind.Kind) error {
 			case k.Namespaced && !slices.ContainsFunc(p.declared, func(d *declared) bool { return d.Units.Namespaced }):
 				return fmt.Errorf("%s/%s has the Audience %q, but units call only objects in their own namespace, and all kinds in "+
 					"Agents.Runs are cluster-scoped: give the handler to a cluster-scoped kind", k, name, audience)
+			case !k.Handlers[name].AnyObject && !slices.ContainsFunc(p.declared, func(d *declared) bool { return k.Is(d.Units) }):
+				return fmt.Errorf("%s/%s has the Audience %q, but units call only their own objects, and this kind is not in Agents.Runs: "+
+					"set AnyObject, and check Call.Unit in the handler", k, name, audience)
 			}
 		}
 	}
