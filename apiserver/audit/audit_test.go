@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -202,17 +204,41 @@ func TestInProcess(t *testing.T) {
 	require.ErrorContains(t, err, "set InProcess too")
 }
 
-// TestSlowWriter: requests go on, and what is lost is counted.
-func TestSlowWriter(t *testing.T) {
-	log, err := audit.New(audit.Config{Queue: 2, Writer: audit.Func(func([]byte) error { return errors.New("full") })})
-	require.NoError(t, err)
-	for range 5 {
-		log.Begin(audit.Request{}).Done(200, false)
-	}
-	require.EqualValues(t, 3, log.Dropped())
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	require.NoError(t, log.Run(ctx))
-	require.EqualValues(t, 5, log.Dropped(), "the writer fails")
-	require.Error(t, log.Run(ctx))
+func TestRequestsWaitForASlowWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		written := 0
+		log, err := audit.New(audit.Config{Queue: 2, Writer: audit.Func(func([]byte) error {
+			time.Sleep(time.Second)
+			written++
+			return nil
+		})})
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			defer cancel()
+			for range 20 {
+				log.Begin(audit.Request{}).Done(200, false)
+			}
+		}()
+		require.NoError(t, log.Run(ctx))
+		require.Equal(t, 20, written)
+	})
+}
+
+func TestOnlyOneRequestWaitsForAWriterThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, err := audit.New(audit.Config{Queue: 2, Writer: audit.Func(func([]byte) error { return errors.New("full") })})
+		require.NoError(t, err)
+		began := time.Now()
+		for range 5 {
+			log.Begin(audit.Request{}).Done(200, false)
+		}
+		require.Equal(t, 5*time.Second, time.Since(began))
+		require.EqualValues(t, 3, log.Dropped())
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		require.NoError(t, log.Run(ctx))
+		require.EqualValues(t, 5, log.Dropped(), "the writer fails")
+		require.Error(t, log.Run(ctx))
+	})
 }

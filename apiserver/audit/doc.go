@@ -12,9 +12,9 @@
 //
 // # Cost and loss
 //
-// A request leaves its events in a queue and goes on: objects are immutable, and are encoded by [Log.Run]. When the writer falls so far behind that
-// the queue is full, events are dropped and counted ([Log.Dropped]); no request waits for a disk. What is in the queue when Run's context ends is
-// still written. A request that the policy does not record costs its evaluation.
+// A request leaves its events in a queue and goes on: objects are immutable, and are encoded by [Log.Run]. While the queue is full, it
+// waits for up to five seconds. After that, events are dropped and counted ([Log.Dropped]) until the writer has finished one. What is in
+// the queue when Run's context ends is still written. A request that the policy does not record costs its evaluation.
 //
 // # Annotations
 //

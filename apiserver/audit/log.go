@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"go.uber.org/zap"
 )
@@ -21,8 +22,8 @@ type Config struct {
 	// of a controller at an object is an event then, unless the policy leaves it out.
 	InProcess, Reads bool
 
-	Queue  int         // how many events may wait to be written before more are dropped; 0 means 10000
-	Logger *zap.Logger // hears when the writer fails; nil means none
+	Queue  int         // how many events may wait to be written before requests wait too; 0 means 10000
+	Logger *zap.Logger // hears when events are lost; nil means none
 }
 
 // Func is a function as a Writer.
@@ -36,6 +37,7 @@ type Log struct {
 	cfg     Config
 	queue   chan *entry
 	dropped atomic.Int64
+	stalled atomic.Bool // a request has waited in vain, and the writer has not finished an event since
 	running atomic.Bool
 }
 
@@ -68,14 +70,30 @@ func (l *Log) InProcess(writes bool) bool {
 	return l != nil && l.cfg.InProcess && (writes || l.cfg.Reads)
 }
 
-// Dropped counts the events that were lost, because too many waited or the writer failed.
+// Dropped counts the events that were lost, because the writer was too slow or failed.
 func (l *Log) Dropped() int64 { return l.dropped.Load() }
 
+// maxWait is how long a request waits for space in the queue. kube-apiserver's file log blocks without a limit, but then a disk that hangs
+// would stop all heartbeats.
+const maxWait = 5 * time.Second
+
+// add queues an event. Only the first requests wait for a writer that hangs.
 func (l *Log) add(e *entry) {
 	select {
 	case l.queue <- e:
+		return
 	default:
-		l.dropped.Add(1)
+	}
+	if !l.stalled.Load() {
+		select {
+		case l.queue <- e:
+			return
+		case <-time.After(maxWait):
+		}
+	}
+	l.dropped.Add(1)
+	if !l.stalled.Swap(true) {
+		l.cfg.Logger.Warn("the audit log's writer is too slow, so events are dropped", zap.Int64("droppedSinceStart", l.dropped.Load()))
 	}
 }
 
@@ -102,6 +120,7 @@ func (l *Log) Run(ctx context.Context) error {
 }
 
 func (l *Log) write(e *entry) {
+	defer l.stalled.Store(false)
 	var errs [3]error
 	e.event.RequestObject, errs[0] = e.request.encode(e.omitsManaged)
 	e.event.ResponseObject, errs[1] = e.response.encode(e.omitsManaged)
