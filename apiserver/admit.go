@@ -3,8 +3,11 @@ package apiserver
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/managedfields"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -13,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
@@ -151,6 +155,30 @@ func (c *call) admitSent(ctx context.Context, obj kind.Instance) (kind.Instance,
 // replaced says that a plugin has put something of another kind in the place of what was sent.
 func replaced(by kind.Instance) error {
 	return apierrors.NewInternalError(fmt.Errorf("an admission plugin has put a %T in the place of the request's object", by))
+}
+
+// admitCall asks the plugins about a request to a kind.Handler of an object, and returns their warnings.
+func (c *call) admitCall(ctx context.Context, called kind.Instance) ([]string, error) {
+	if slices.Contains(private.Of(c.server).Unadmitted, c.req.Subresource) {
+		return nil, nil
+	}
+	method, query := http.MethodGet, make(map[string]any, len(c.req.Call.Query))
+	if c.req.Verb == client.Create {
+		method = http.MethodPost
+	}
+	for name, values := range c.req.Call.Query {
+		list := make([]any, len(values))
+		for i, value := range values {
+			list[i] = value
+		}
+		query[name] = list
+	}
+	options := map[string]any{"apiVersion": "v1", "kind": "CallOptions", "method": method, "query": query}
+
+	r := c.admissionRequest(admission.Connect, &unstructured.Unstructured{Object: options}, called)
+	err := c.server.admission.Call(ctx, r)
+	auditNotes(ctx, r)
+	return r.Warnings, refusal(r, err)
 }
 
 // connect asks the plugins about a stream that is about to be opened. The request's object are the stream's options.

@@ -85,6 +85,10 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	warnings, err := c.admitCall(ctx, current.obj)
+	if err != nil {
+		return nil, err
+	}
 	if c.req.Verb == client.Create {
 		if _, err := c.fenced(ctx); err != nil {
 			return nil, err
@@ -116,11 +120,11 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 	switch body.(type) {
 	case *membody.Body, *dialog.Server: // neither uses the handler's context
 		cancel(nil)
-		return &client.Response{Body: body}, nil
+		return &client.Response{Body: body, Warnings: warnings}, nil
 	}
 	out := &handlerBody{ctx: own, cancel: cancel, reader: body, close: sync.OnceValue(body.Close)}
 	context.AfterFunc(own, func() { _ = out.close() }) // ends a Read that is waiting
-	return &client.Response{Body: out}, nil
+	return &client.Response{Body: out, Warnings: warnings}, nil
 }
 
 // subject returns the object that a handler is called for. Streams and dialogs fail without a quorum, instead of waiting for it.

@@ -76,6 +76,9 @@ type privateServer = private.Fields[struct {
 	// It may be nil. Set it before Run.
 	Intercept func(ctx context.Context, user authn.User, req *client.Request) (handled bool, _ error)
 
+	// Unadmitted are the subresources whose handlers admission does not see. Set them before Run.
+	Unadmitted []string
+
 	// OnDelete is called concurrently once a request has deleted an object, or begun its deletion. old is of the version k. It may be nil.
 	// Set it before Run.
 	OnDelete func(ctx context.Context, user authn.User, k *kind.Kind, old kind.Instance)

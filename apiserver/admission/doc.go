@@ -28,6 +28,8 @@
 // is not asked about again. Streams to running containers are asked about with the verb [Connect]. Reviews, such as a SubjectAccessReview, are answered
 // and write nothing: nobody is asked about them, webhooks for them among those.
 //
+// Requests to a kind.Handler have the verb [Connect] too, but reach only a plugin's Call function.
+//
 // # Errors
 //
 // An error that is an API status is returned to the client as it is; any other becomes 403 Forbidden with the plugin's

@@ -15,7 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Connect is the verb of requests that open a stream to a running container, such as exec. They write nothing, and may be refused.
+// Connect is the verb of requests that open a stream to a running container, such as exec, or call a kind.Handler. They write
+// nothing, and may be refused.
 const Connect client.Verb = "connect"
 
 // Request is one write on its way to the store, or a stream that is about to be opened.
@@ -30,7 +31,7 @@ type Request struct {
 	// delete, and the options as a map (unstructured.Unstructured) on Connect. Mutate may change it, or put another of the same kind in
 	// its place.
 	Object kind.Instance
-	Old    kind.Instance // nil on create and Connect; shared, read-only
+	Old    kind.Instance // nil on create and Connect, except in Plugin.Call; shared, read-only
 	User   authn.User
 	DryRun bool
 	Patch  bool // the client sent a patch or an apply
@@ -132,6 +133,11 @@ type Plugin struct {
 	Name     string
 	Mutate   func(ctx context.Context, r *Request) error // may change r.Object; nil means nothing to change
 	Validate func(ctx context.Context, r *Request) error // may refuse; nil means everything is accepted
+
+	// Call may deny a request to a kind.Handler, such as the exec, the dial or the log of a unit. Mutate and Validate do not see those. The
+	// verb is Connect, Old is the object that is called, and Object has the fields method, which is GET or POST, and query, which maps
+	// parameters to lists of strings. Gateways dial without a quorum too, so read only with client.Cached. Nil accepts all.
+	Call func(ctx context.Context, r *Request) error
 }
 
 // Chain is an ordered list of plugins.
@@ -204,6 +210,19 @@ func (c Chain) Validate(ctx context.Context, r *Request) error {
 			r.Trace(c[i].Name, false, err)
 		}
 		if err != nil {
+			return c[i].refuse(r, err)
+		}
+	}
+	return nil
+}
+
+// Call runs the Call functions in order, up to the first error.
+func (c Chain) Call(ctx context.Context, r *Request) error {
+	for i := range c {
+		if c[i].Call == nil {
+			continue
+		}
+		if err := c[i].Call(ctx, r); err != nil {
 			return c[i].refuse(r, err)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // The server authorizes the request, finds the object and calls the function. It streams the returned reader, which
 // may be nil, to the client, and closes it when the client is done, disconnects, or the server stops; ctx is canceled
 // then too. An error from k8s.io/apimachinery/pkg/api/errors keeps its status code, and any other is a 500.
-// Requests are audited. Admission does not run, and dry runs are rejected.
+// Requests are audited, and admitted as CONNECT: see admission.Plugin.Call. Dry runs are rejected.
 type Handler struct {
 	// Get serves GET, which needs the verb get on the subresource. The response may last as long as the client reads.
 	Get func(ctx context.Context, call Call) (io.ReadCloser, error)

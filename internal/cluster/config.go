@@ -136,8 +136,8 @@ func (c *Config) checkAccess() error {
 		switch {
 		case p.Name == "":
 			return fmt.Errorf("keelson: Admission[%d]: Name is empty: want a name for its error messages", i)
-		case p.Mutate == nil && p.Validate == nil:
-			return fmt.Errorf("keelson: Admission[%d]: %s has neither Mutate nor Validate", i, p.Name)
+		case p.Mutate == nil && p.Validate == nil && p.Call == nil:
+			return fmt.Errorf("keelson: Admission[%d]: %s has neither Mutate, Validate nor Call", i, p.Name)
 		}
 	}
 	return nil

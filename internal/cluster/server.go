@@ -79,6 +79,10 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		private.Of(c.Server).StretchBookmarks = c.agents.Stretch
 		private.Of(c.Server).OnDelete = c.agents.NewDeletionLog(c.log).Record
 		private.Of(c.Server).WithDeletion = c.agents.Enrollment.End
+		private.Of(c.Server).Unadmitted = []string{ // the protocol of agents, which must not depend on a webhook
+			agentapi.HeartbeatSubresource, agentapi.DataSubresource, agentapi.RunsSubresource, agentapi.SavedLogSubresource,
+			agentapi.TokensSubresource,
+		}
 		private.Of(c.Server).Relayed = func(ctx context.Context) bool { return agentapi.ClaimOf(ctx) != "" }
 		for _, pool := range c.cfg.Agents {
 			private.Of(c.Server).MachineKinds = append(private.Of(c.Server).MachineKinds, pool.Kind)

@@ -19,7 +19,7 @@ const pluginName = "AdmissionPolicies"
 // namespaces. The plugin belongs near the end of the chain, before that of webhooks.
 func New(c client.Client) admission.Plugin {
 	p := &plugin{c: c, policies: follow(c), strict: review.NewStrictLanguage(), merger: merger{managers: map[schema.GroupVersionKind]managed{}}}
-	return admission.Plugin{Name: pluginName, Mutate: p.mutate, Validate: p.validate}
+	return admission.Plugin{Name: pluginName, Mutate: p.mutate, Validate: p.validate, Call: p.validate}
 }
 
 type plugin struct {

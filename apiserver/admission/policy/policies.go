@@ -95,17 +95,22 @@ func (p *policies) apply(e client.Event) {
 		}, gone)
 	case *registration.ValidatingAdmissionPolicyBinding:
 		set(&p.validating, &p.validating.bindings, o.Name, &binding{
-			name: o.Name, policy: o.Spec.PolicyName, ref: o.Spec.ParamRef, actions: o.Spec.ValidationActions, criteria: criteria(o.Spec.MatchResources),
+			name: o.Name, policy: o.Spec.PolicyName, ref: o.Spec.ParamRef, actions: o.Spec.ValidationActions,
+			criteria: narrowing(o.Spec.MatchResources),
 		}, gone)
 	case *registration.MutatingAdmissionPolicyBinding:
 		set(&p.mutating, &p.mutating.bindings, o.Name, &binding{
-			name: o.Name, policy: o.Spec.PolicyName, ref: o.Spec.ParamRef, criteria: criteria(o.Spec.MatchResources),
+			name: o.Name, policy: o.Spec.PolicyName, ref: o.Spec.ParamRef, criteria: narrowing(o.Spec.MatchResources),
 		}, gone)
 	}
 }
 
 func criteria(m *registration.MatchResources) func() (*review.Criteria, error) {
 	return sync.OnceValues(func() (*review.Criteria, error) { return review.ForPolicy(m) })
+}
+
+func narrowing(m *registration.MatchResources) func() (*review.Criteria, error) {
+	return sync.OnceValues(func() (*review.Criteria, error) { return review.ForBinding(m) })
 }
 
 // set puts an object on the shelf, or takes it away, and works out anew what is in use.

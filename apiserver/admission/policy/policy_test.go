@@ -32,12 +32,12 @@ type plane struct {
 	notes  map[string]string // of the last write that was accepted
 }
 
-func start(t *testing.T) *plane {
+func start(t *testing.T, more ...*kind.Kind) *plane {
 	p := &plane{t: t}
 	st, err := store.Open(context.Background(), store.Config{})
 	require.NoError(t, err)
 	p.server, err = apiserver.New(st, apiserver.Config{
-		Kinds: builtin.Kinds(),
+		Kinds: append(builtin.Kinds(), more...),
 		Authorizer: authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
 			return authz.Decision{Allowed: a.Verb != "break" && !strings.HasPrefix(a.User.Name, "system:serviceaccount:"), Reason: "because"}, nil
 		}),

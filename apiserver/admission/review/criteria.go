@@ -21,6 +21,7 @@ type Criteria struct {
 	rules, except []registration.NamedRuleWithOperations
 	everything    bool // without rules everything matches, and not nothing
 	equivalent    bool // a rule also matches requests in other versions than it names
+	narrows       bool // they only select among the requests of a policy
 	namespaces    labels.Selector
 	objects       labels.Selector
 }
@@ -34,12 +35,21 @@ func ForWebhook(rules []registration.RuleWithOperations, policy *registration.Ma
 	return criteria(Criteria{rules: named}, policy, namespaces, objects)
 }
 
-// ForPolicy are the criteria of a policy or a binding. Nil matches everything.
+// ForPolicy are the criteria of a policy. Nil matches everything.
 func ForPolicy(m *registration.MatchResources) (*Criteria, error) {
 	if m == nil {
 		return &Criteria{everything: true, namespaces: labels.Everything(), objects: labels.Everything()}, nil
 	}
 	return criteria(Criteria{rules: m.ResourceRules, except: m.ExcludeResourceRules, everything: true}, m.MatchPolicy, m.NamespaceSelector, m.ObjectSelector)
+}
+
+// ForBinding are the criteria of a binding. Nil matches everything.
+func ForBinding(m *registration.MatchResources) (*Criteria, error) {
+	c, err := ForPolicy(m)
+	if err == nil {
+		c.narrows = true
+	}
+	return c, err
 }
 
 func criteria(c Criteria, policy *registration.MatchPolicyType, namespaces, objects *metav1.LabelSelector) (*Criteria, error) {
@@ -67,7 +77,7 @@ func (c *Criteria) Match(ctx context.Context, v *Review) (*kind.Kind, error) {
 	}
 	as := v.Kind
 	if len(c.rules) > 0 || !c.everything {
-		as = c.matchRules(v, c.rules)
+		as = c.matchRules(v, c.rulesFor(v))
 	}
 	if as == nil || !c.matchObject(v) {
 		return nil, nil
@@ -77,6 +87,18 @@ func (c *Criteria) Match(ctx context.Context, v *Review) (*kind.Kind, error) {
 		return nil, err
 	}
 	return as, nil
+}
+
+// rulesFor returns the rules that can select a request. One for a kind.Handler needs a rule that names CONNECT or the subresource. A rule
+// with wildcards for both expects objects of the kind, and would reject each dial of a gateway, or make it depend on a webhook.
+func (c *Criteria) rulesFor(v *Review) []registration.NamedRuleWithOperations {
+	if c.narrows || !v.isCall() {
+		return c.rules
+	}
+	namesSubresource := func(resource string) bool { return strings.HasSuffix(resource, "/"+v.Subresource) }
+	return slices.DeleteFunc(slices.Clone(c.rules), func(r registration.NamedRuleWithOperations) bool {
+		return !slices.Contains(r.Operations, registration.Connect) && !slices.ContainsFunc(r.Resources, namesSubresource)
+	})
 }
 
 // matchRules finds the version in which some rule matches, first of all the request's own.

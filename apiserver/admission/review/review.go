@@ -64,11 +64,18 @@ func (v *Review) Sent(k *kind.Kind) *kind.Kind {
 	if v.Subresource == "" || v.Subresource == "status" {
 		return k
 	}
-	if v.Verb == admission.Connect {
-		return &kind.Kind{Version: "v1", Name: k.ConnectOptions(v.Subresource), Plural: k.Plural, Namespaced: true}
+	if v.Verb != admission.Connect {
+		return k.Sent(v.Subresource)
 	}
-	return k.Sent(v.Subresource)
+	options := k.ConnectOptions(v.Subresource)
+	if v.isCall() {
+		options = v.Object.GetObjectKind().GroupVersionKind().Kind
+	}
+	return &kind.Kind{Version: "v1", Name: options, Plural: k.Plural, Namespaced: true}
 }
+
+// isCall reports whether the request goes to a kind.Handler.
+func (v *Review) isCall() bool { return v.Verb == admission.Connect && v.Old != nil }
 
 // name is the name that the client's request has.
 func (v *Review) name() string {
@@ -91,7 +98,10 @@ func (v *Review) Visible() kind.Instance {
 
 // In gives the new and the old object in version k of the resource. Each may be nil; both are shared and read-only.
 func (v *Review) In(ctx context.Context, k *kind.Kind) (obj, old kind.Instance, err error) {
-	if k == v.Kind || k.GroupVersionKind() == v.Kind.GroupVersionKind() || v.Verb == admission.Connect || v.Sent(k) != k {
+	if v.Verb == admission.Connect { // as in Kubernetes, it has no old object
+		return v.Visible(), nil, nil
+	}
+	if k == v.Kind || k.GroupVersionKind() == v.Kind.GroupVersionKind() || v.Sent(k) != k {
 		return v.Visible(), v.Old, nil
 	}
 	f := v.forms[k]

@@ -27,7 +27,7 @@ const pluginName = "AdmissionWebhooks"
 // the caller's, who closes it after the server has ended. The plugin belongs at the end of the chain, where it sees what others have made of an object.
 func New(c client.Client, calls *hook.Caller) admission.Plugin {
 	p := &plugin{c: c, calls: calls, configurations: follow(c)}
-	return admission.Plugin{Name: pluginName, Mutate: p.mutate, Validate: p.validate}
+	return admission.Plugin{Name: pluginName, Mutate: p.mutate, Validate: p.validate, Call: p.admitCall}
 }
 
 type plugin struct {
@@ -99,6 +99,14 @@ func (p *plugin) mutate(ctx context.Context, r *admission.Request) error {
 	}
 	rounds.End()
 	return nil
+}
+
+// admitCall also asks the mutating webhooks, which can deny a request although they cannot change it.
+func (p *plugin) admitCall(ctx context.Context, r *admission.Request) error {
+	if err := p.mutate(ctx, r); err != nil {
+		return err
+	}
+	return p.validate(ctx, r)
 }
 
 // round is the place of a call in the audit log.
