@@ -180,7 +180,7 @@ var rules = []rule{
 	}, "a token depends only on a binding, its agent and the keys"},
 	{"internal/cluster/agents/enrollment", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
-		"internal/cluster/agents/fleet", "controller",
+		"internal/cluster/agents/fleet", "controller", "store",
 	}, "it knows no units"},
 	{"internal/agentapi/gatewayapi", []string{"apiserver/client", "apiserver/kind", "internal/conn/wellknown", "internal/unit/evidence"},
 		"gateways, control planes and their command line all import it"},
