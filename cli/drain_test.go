@@ -66,7 +66,7 @@ func TestForcedDrainKeepsUnknownStatusFields(t *testing.T) {
 	require.Contains(t, stored, "later: kept")
 }
 
-func TestForcedDrainNeedsNoGetOfUnits(t *testing.T) {
+func TestForcedDrainNeedsGetOfUnits(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, t.TempDir(), "")
 	run(t, "agent --name a --data-dir "+t.TempDir()+" "+s.do("token create agent"))
@@ -75,5 +75,6 @@ func TestForcedDrainNeedsNoGetOfUnits(t *testing.T) {
 	operator := s.newUser("operator")
 	grant(s.user, "operator", "{apiGroups: [farm.example.com], resources: [boxes, tasks, tasks/status], verbs: [list, patch, update]}")
 	operator.until("get tasks", "db")
-	operator.run("drain a --force").fails(t, 1, "can run nowhere else: task default/db")
+	operator.run("drain a --force").fails(t, 1, `cannot get resource "tasks"`)
+	require.Equal(t, "Running", s.do("get task db -o jsonpath={.status.phase}"))
 }

@@ -13,8 +13,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
-	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // declaredUnit is an object of a kind in Agents.Runs.
@@ -59,8 +57,7 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 	for _, u := range units {
 		mayStop := force && (!u.perAgent() || !othersLeft)
 		if mayStop && (u.status.Phase == agent.Bound || u.status.Phase == agent.Running) {
-			u.status.Phase = agent.Stopping
-			if _, err := client.For(r.client, u.declared.Kind).UpdateStatus(ctx, u.object, keepUnknownFields); ignoreStale(err) != nil {
+			if err := r.requestStop(ctx, u); err != nil {
 				return nil, err
 			}
 		}
@@ -76,9 +73,22 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 	return left, err
 }
 
-// keepUnknownFields makes an update keep the stored fields that this binary's Go type lacks. Unlike Mutate, it also works for a user who
-// may only list and update, although then without that effect.
-func keepUnknownFields(req *client.Request) { private.Of(req).Original = new(unknownfields.Original) }
+// requestStop gives a unit the phase Stopping, unless it has changed since it was listed. It needs the permission get, since an update of
+// the listed object would erase the status fields that this binary's Go type lacks.
+func (r *remote) requestStop(ctx context.Context, u declaredUnit) error {
+	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](u.declared.Kind.Kind().GoType())
+	if err != nil {
+		return err
+	}
+	units := client.For(r.client, u.declared.Kind)
+	_, err = units.MutateStatus(ctx, u.object.GetNamespace(), u.object.GetName(), func(now kind.Instance) error {
+		if now.GetResourceVersion() == u.object.GetResourceVersion() {
+			statusOf(now).Phase, u.status.Phase = agent.Stopping, agent.Stopping
+		}
+		return nil
+	})
+	return ignoreStale(err)
+}
 
 // waitingFor returns the waiting units that can run only on an agent.
 func (r *remote) waitingFor(ctx context.Context, pool controlplane.Agents, agentName string) ([]declaredUnit, error) {
