@@ -69,7 +69,7 @@ func (r ranch) app() cli.App {
 		app.Agents(boxes).WithOffer(func(*box) agent.Offer { return agent.Offer{Resources: agent.Resources{"cpu": 8}} }),
 		app.Units(tasks).WithNeeds(needs).WithSets(herds).WithRun(run),
 		controller.Define(barns, r.keepHerds).Owns(herds).WithReadyCondition(),
-		kind.Must(kind.Define[struct{}, struct{}]("farm.example.com/v1", "Estate")).ClusterScoped(),
+		kind.Must(kind.Define[taskSpec, struct{}]("farm.example.com/v1", "Estate")).ClusterScoped(),
 		app.Role("viewer").CanRead(barns),
 		app.Role("debugger").CanReadLogs(tasks).CanAccess(herds, "keelson-failed-log", "get"),
 		app.Role("tenant").CanEdit(apps).CanReadLogs(instances).
@@ -171,6 +171,10 @@ func TestAnOwnerStandsForItsSet(t *testing.T) {
 	admin.enter(fmt.Sprintf(herd, admin.run("get estate/e -o jsonpath={.metadata.uid}").succeeds(t)), "apply -f -").succeeds(t)
 	admin.run("rollout status estate/e").succeeds(t)
 	admin.until("logs estate/e", "] grazing with 0\n")
+
+	t.Log("without a status that tells, the set's rollout may be that of the previous spec")
+	admin.enter("{apiVersion: farm.example.com/v1, kind: Estate, metadata: {name: e}, spec: {cpus: 2}}", "apply -f -").succeeds(t)
+	admin.run("rollout status estate/e").fails(t, 1, "status.observedGeneration or the condition Ready, or name herd/far instead")
 }
 
 func TestATenantExplains(t *testing.T) {

@@ -20,10 +20,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// firstSetTimeout is how long rollout status waits for an owner to get a set. Nothing shows whether it has a controller that creates one.
+// firstSetTimeout is how long rollout status waits for an owner to get a set, and a status. Nothing shows whether its controller does that.
 const firstSetTimeout = 5 * time.Second
 
-var errNoSet = errors.New("it owns no set")
+var (
+	errNoSet      = errors.New("it owns no set")
+	errUnobserved = errors.New("its status does not show whether its set has the current spec")
+)
 
 // ownerKinds returns the application's kinds that can stand for a set: all but those of agents, units and sets.
 func (p *Program) ownerKinds() []*kind.Kind {
@@ -110,21 +113,29 @@ func (s namedSet) currentSet(ctx context.Context, began time.Time) (_ *anySet, p
 	if err != nil {
 		return nil, "", err
 	}
-	if pending, err := ownerAwaits(owner); pending != "" || err != nil {
+	pending, err = ownerAwaits(owner)
+	unobserved := errors.Is(err, errUnobserved)
+	if !unobserved && (pending != "" || err != nil) {
 		return nil, pending, err
 	}
 
 	owned, err := s.setOf(ctx, owner)
-	if errors.Is(err, errNoSet) && time.Since(began) < firstSetTimeout {
+	switch patient := time.Since(began) < firstSetTimeout; {
+	case errors.Is(err, errNoSet) && patient:
 		return nil, "its controller to create a set", nil
-	} else if err != nil {
+	case err != nil:
 		return nil, "", err
+	case unobserved && patient:
+		return nil, "its controller to read the change", nil
+	case unobserved:
+		return nil, "", fmt.Errorf("%w: let its controller set status.observedGeneration or the condition Ready, or name %s instead",
+			errUnobserved, owned)
 	}
 	set, err := owned.get(ctx)
 	return set, "", err
 }
 
-// ownerAwaits returns what keeps an owner's spec from its set, as far as its status tells, or "".
+// ownerAwaits returns what keeps an owner's spec from its set, or "". It returns errUnobserved if its status does not tell.
 func ownerAwaits(owner kind.Instance) (string, error) {
 	var fields struct {
 		Status struct {
@@ -132,8 +143,8 @@ func ownerAwaits(owner kind.Instance) (string, error) {
 			Conditions         []metav1.Condition `json:"conditions"`
 		} `json:"status"`
 	}
-	if data, err := json.Marshal(owner); err != nil || json.Unmarshal(data, &fields) != nil {
-		return "", nil // its status has another form
+	if data, err := json.Marshal(owner); err == nil {
+		_ = json.Unmarshal(data, &fields) // a field that has another form tells nothing
 	}
 	status := fields.Status
 	ready := cmp.Or(meta.FindStatusCondition(status.Conditions, agentapi.Ready), &metav1.Condition{})
@@ -149,6 +160,8 @@ func ownerAwaits(owner kind.Instance) (string, error) {
 		return "", fmt.Errorf("it has stalled: %s", printable(ready.Message))
 	case failed:
 		return "its controller, which has failed: " + strings.TrimSpace(ready.Message), nil
+	case observed == 0 && owner.GetGeneration() != 1: // an owner that has never changed has no previous rollout
+		return "", errUnobserved
 	}
 	return "", nil
 }
