@@ -166,8 +166,8 @@ type Agents struct {
 	Units *kind.Kind
 
 	// Field is the JSON path of the string in one of Units that names its agent, such as spec.machine. It becomes a field selector.
-	// The control plane clears it when that agent is lost or its object does not exist, unless the unit has ended: for that, the pod that
-	// Scheduler.Workload derives from it must have the phase Succeeded or Failed.
+	// The control plane clears it when that agent is lost or its object does not exist, unless the unit has ended: its status.phase is
+	// Succeeded or Failed. If the pod that Scheduler.Workload derives from the unit has a phase, that counts instead.
 	Field string
 
 	// Subresources are added to the kinds of units. GET and POST requests are authorized and then forwarded to the

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
+	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/gateways"
@@ -160,6 +161,7 @@ func (c *Core) NewTerm() error {
 	}
 	if err == nil && t.Plugins != nil {
 		cfg := c.cfg.Scheduler
+		cfg.Workload = agents.WithEnds(cfg.Workload, c.cfg.Agents)
 		cfg.Logger = c.log.Named("scheduler")
 		cfg.Metrics = cmp.Or(cfg.Metrics, c.Metrics)
 		cfg.TracerProvider = cmp.Or(cfg.TracerProvider, c.cfg.TracerProvider)

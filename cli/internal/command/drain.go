@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
@@ -16,7 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -146,9 +146,14 @@ func (r *remote) unbindUnits(ctx context.Context, pool controlplane.Agents, agen
 
 func (r *remote) hasEnded(k *kind.Kind, unit kind.Instance) bool {
 	first := r.Config.Scheduler.Workload
-	return slices.ContainsFunc(append([]scheduler.Workload{first}, first.More...), func(w scheduler.Workload) bool {
-		return w.Units != nil && w.Units.Is(k) && w.Units.Version == k.Version && w.Pod != nil && controller.PodEnded(w.Pod(unit))
-	})
+	var phase corev1.PodPhase
+	for _, w := range append([]scheduler.Workload{first}, first.More...) {
+		places := w.Units != nil && w.Units.Is(k) && w.Units.Version == k.Version
+		if places && w.Pod != nil {
+			phase = w.Pod(unit).Status.Phase
+		}
+	}
+	return agentapi.EndOf(unit, phase) != ""
 }
 
 // ignoreStale drops the error of a write to an object that has changed. The next round reads it again.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -164,11 +166,41 @@ func inVersion(k *kind.Kind, serve handlerFunc) handlerFunc {
 // agentOf returns the name of the agent that a unit is bound to, or "".
 func (u *unitKind) agentOf(unit kind.Instance) string { return *u.binding(unit) }
 
-// ended reports whether a unit that is not declared has succeeded or failed. That is known only for the scheduler's units.
+// ended reports whether a unit that is not declared has succeeded or failed.
 func (u *unitKind) ended(unit kind.Instance) bool {
 	defer func() { _ = recover() }() // The scheduler reports a unit for which Pod panics. It must not keep the others from moving.
-	w := u.pools.workloadOf(u.Units)
-	return w != nil && w.Units.Version == u.Units.Version && w.Pod != nil && controller.PodEnded(w.Pod(unit))
+	var phase corev1.PodPhase
+	if w := u.pools.workloadOf(u.Units); w != nil && w.Units.Version == u.Units.Version && w.Pod != nil {
+		phase = w.Pod(unit).Status.Phase
+	}
+	return agentapi.EndOf(unit, phase) != ""
+}
+
+// WithEnds returns a workload whose pods show the end of the units of each Config.Units, so that those hold no resources and are never
+// placed again.
+func WithEnds(w scheduler.Workload, configs []Config) scheduler.Workload {
+	w.More = slices.Clone(w.More)
+	for i, more := range w.More {
+		w.More[i] = WithEnds(more, configs)
+	}
+	bindsUnits := func(c Config) bool { return c.Units != nil && w.Units != nil && c.Units.Is(w.Units) }
+	if w.Pod == nil || !slices.ContainsFunc(configs, bindsUnits) {
+		return w
+	}
+
+	asPod := w.Pod
+	w.Pod = func(unit kind.Instance) *corev1.Pod {
+		pod := asPod(unit)
+		if pod == nil { // the scheduler reports that
+			return nil
+		}
+		if end := agentapi.EndOf(unit, pod.Status.Phase); end != "" {
+			pod = new(*pod) // the application may share it
+			pod.Status.Phase = end
+		}
+		return pod
+	}
+	return w
 }
 
 // workloadOf returns how the application's scheduler places a kind, or nil.
