@@ -125,7 +125,8 @@ type SetSpec[Spec any] struct {
 	// count while the set is paused or waits only for busy units or offline agents, and starts over when the control plane restarts.
 	ProgressDeadlineSeconds int32 `json:"progressDeadlineSeconds,omitempty"`
 
-	// RevisionHistoryLimit is how many earlier templates are kept, within 384 KiB. Nil means 10.
+	// RevisionHistoryLimit is how many earlier templates are kept, within 384 KiB. Nil means 10. The last ten that were worse
+	// than the stable one are kept beyond that number, with their verdicts.
 	RevisionHistoryLimit *int32 `json:"revisionHistoryLimit,omitempty"`
 }
 
@@ -211,8 +212,8 @@ type Revision[Spec any] struct {
 	Cause    string         `json:"cause,omitempty"` // the set's annotation kubernetes.io/change-cause
 	Template Template[Spec] `json:"template"`
 
-	// Proven is the controller's own record that the template was stable and working when it was last replaced. A return to it then
-	// needs no proof.
+	// Proven is the controller's own record that the template was working when it was last replaced, and was stable or the set had no
+	// stable one. A return to it then needs no proof.
 	Proven bool `json:"proven,omitempty"`
 
 	// StartedAt is when the rollout began. A revision that release 3444bd18 or an earlier one has stored lacks this and the
@@ -250,8 +251,8 @@ type Progress struct {
 	// AvailableReplicas is the highest number of updated units that have been available or suspended at once.
 	AvailableReplicas int32 `json:"availableReplicas"`
 
-	// UnavailableReplicas is the lowest number of members of an ordered set that have been unavailable at once. For replicas that sleep,
-	// it is how many of them the agents have no capacity for.
+	// UnavailableReplicas is the lowest number of members of an ordered set, or of agents with PerAgent, that have been unavailable at
+	// once. For replicas that sleep, it is how many of them the agents have no capacity for.
 	UnavailableReplicas int32 `json:"unavailableReplicas,omitempty"`
 
 	// FailedAgent names an agent in SetStatus.Casualties while those take up all of MaxUnavailable. The rollout waits meanwhile, and

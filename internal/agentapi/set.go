@@ -52,10 +52,6 @@ const (
 
 	// ContinueAnnotation holds the number of a revision whose rollout waits for no requests, silent agent, drain or end of an outage.
 	ContinueAnnotation = "agent.keelson.dev/continue-revision"
-
-	// UndoneAnnotation holds the number of the revision that "rollout undo" last replaced in a set that has a controller. If that
-	// controller restores the template, the revision's verdict still applies.
-	UndoneAnnotation = "agent.keelson.dev/undone-revision"
 )
 
 // TemplateAccepted is the type of the condition that stores the verdict on a rollout. Worse is also a reason of Updated, Ready and Stalled.

@@ -45,6 +45,9 @@ func (p *Program) rolloutUndoCommand() *cobra.Command {
 		if *number == 0 && skipsStable {
 			s.note("revision %d is the previous one; to return to the stable one instead, add --to-revision %d", target.Number, stable)
 		}
+		if target.Result == agentapi.Worse {
+			s.note(`revision %d keeps its verdict that it is worse: its units start after "rollout continue"`, target.Number)
+		}
 		if owner := metav1.GetControllerOf(set); owner != nil {
 			s.note("its owner %s %s may restore the template, so change that too", owner.Kind, owner.Name)
 		}
@@ -62,11 +65,6 @@ const ownerPatience = 3 * time.Second
 func (s namedSet) undo(ctx context.Context, set *anySet, target *agent.Revision[json.RawMessage]) error {
 	owner := metav1.GetControllerOf(set)
 	mayBeRestored := owner != nil && !reflect.DeepEqual(target.Template, set.Spec.Template)
-	if mayBeRestored {
-		if err := s.annotateRevision(ctx, set, agentapi.UndoneAnnotation); err != nil {
-			return err
-		}
-	}
 	if err := s.replace(ctx, set, "template", target.Template, recordTemplate(set, target.Template)...); err != nil || !mayBeRestored {
 		return err
 	}

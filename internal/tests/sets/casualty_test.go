@@ -307,14 +307,14 @@ func startSlowly(ctx context.Context, task *agent.Task[*server]) error {
 	return runServer(ctx, task)
 }
 
-// quorum is an ordered set of three members, which are not ready during an outage. Two that have the version "fix" end that.
+// quorum is a set of three units, which are not ready during an outage. Two that have the version "fix" end that.
 type quorum struct {
 	*farm
 	outage atomic.Bool
 	fixed  atomic.Int32
 }
 
-func newQuorumInOutage(f *farm) *quorum {
+func newQuorumInOutage(f *farm, spec setSpec) *quorum {
 	q := &quorum{farm: f}
 	f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
 		if version(task.Unit) == "fix" {
@@ -328,7 +328,6 @@ func newQuorumInOutage(f *farm) *quorum {
 		}
 		return nil
 	})
-	spec := orderedSpec(3)
 	spec.ProgressDeadlineSeconds = 150
 	f.create(spec)
 	q.outage.Store(true)
@@ -344,11 +343,15 @@ func (f *farm) annotate(key, value string) error {
 	return err
 }
 
-func TestOrderedSetInAnOutage(t *testing.T) {
+func TestOrderedSetInAnOutage(t *testing.T) { testSetInAnOutage(t, orderedSpec(3)) }
+
+func TestPerAgentSetInAnOutage(t *testing.T) { testSetInAnOutage(t, setSpec{PerAgent: true}) }
+
+func testSetInAnOutage(t *testing.T, spec setSpec) {
 	testenv.Long(t)
 	t.Run("a passing one spreads no template", func(t *testing.T) {
 		inFarm(t, func(t *testing.T, f *farm) {
-			q := newQuorumInOutage(f)
+			q := newQuorumInOutage(f, spec)
 			f.roll("hangs")
 			f.Advance(140 * time.Second)
 			require.Contains(t, message(f.set(), "Progressing"), `once that has lasted 2m30s, or you run "rollout continue"`)
@@ -359,7 +362,7 @@ func TestOrderedSetInAnOutage(t *testing.T) {
 	})
 	t.Run("a lasting one is repaired", func(t *testing.T) {
 		inFarm(t, func(t *testing.T, f *farm) {
-			newQuorumInOutage(f)
+			newQuorumInOutage(f, spec)
 			f.roll("fix")
 			f.Advance(140 * time.Second)
 			require.Equal(t, 1, f.tally(version)["fix"])
@@ -370,7 +373,7 @@ func TestOrderedSetInAnOutage(t *testing.T) {
 	})
 	t.Run("an operator ends the wait", func(t *testing.T) {
 		inFarm(t, func(t *testing.T, f *farm) {
-			newQuorumInOutage(f)
+			newQuorumInOutage(f, spec)
 			require.NoError(t, f.annotate("agent.keelson.dev/continue-revision", "2"))
 			f.roll("fix")
 			f.Advance(45 * time.Second)

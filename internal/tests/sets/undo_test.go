@@ -1,6 +1,7 @@
 package sets_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -10,30 +11,31 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-func TestAnUndoneTemplateThatIsRestoredKeepsItsVerdict(t *testing.T) {
+func TestATemplateThatIsAppliedAgainKeepsItsVerdict(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
-		s := newSite(f, setSpec{Replicas: new(int32(3))}, agent.Needs{})
+		s := newSite(f, setSpec{Replicas: new(int32(3)), RevisionHistoryLimit: new(int32(0))}, agent.Needs{})
 		f.roll("500")
 		s.awaitVerdict()
-		stable := f.running()
-		s.failed.Store(0)
 
-		// What the command does, and then the set's controller.
-		require.NoError(t, f.annotate(agentapi.UndoneAnnotation, "2"))
-		f.roll("1")
-		f.await("RolloutComplete")
-		f.roll("500")
-		f.Advance(time.Minute)
-		f.undisturbed(stable...)
-		require.Zero(t, s.failed.Load())
-		require.Regexp(t, `^revision 4: \d+ of \d+ requests failed, .* worse than revision 3`, message(f.set(), "Stalled"))
+		for _, between := range []string{"1", "1", "2"} {
+			f.roll(between)
+			number := f.await("RolloutComplete").Status.Revision
+			f.Advance(5 * time.Second)
+			stable := f.running()
+			s.failed.Store(0)
 
-		// A template that returns without an undo is tried again.
-		f.roll("1")
+			f.roll("500")
+			f.Advance(15 * time.Second)
+			f.undisturbed(stable...)
+			require.Zero(t, s.failed.Load())
+			want := fmt.Sprintf(`^revision %d: \d+ of \d+ requests failed, .* worse than revision %d`, number+1, number)
+			require.Regexp(t, want, message(f.set(), "Stalled"))
+		}
+
+		s.stop()
+		require.NoError(t, f.annotate(agentapi.ContinueAnnotation, "8"))
 		f.await("RolloutComplete")
-		f.roll("500")
-		s.awaitVerdict()
-		require.Positive(t, s.failed.Load())
+		require.Equal(t, map[string]int{"500": 3}, f.tally(version))
 	})
 }
 

@@ -414,13 +414,10 @@ func TestAVerdictDoesNotKeepAPastRejection(t *testing.T) {
 func TestARolloutWithoutStableUnitsAwaitsNoComparison(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
-		s := newSite(f, setSpec{MinReadySeconds: 15}, agent.Needs{})
+		s := newSite(f, setSpec{MinReadySeconds: 15, MaxSurge: amount("0"), MaxUnavailable: amount("1")}, agent.Needs{})
 		s.flaky.Store(true)
-		stable := f.servers()[0]
 		f.roll("2")
-		f.Advance(time.Second)
-		require.NoError(t, client.For(f.Client(), servers).Delete(t.Context(), stable.Namespace, stable.Name))
-		f.Advance(5 * time.Second)
+		f.Advance(6 * time.Second)
 		require.Equal(t, map[string]int{"2": 1}, f.tally(version))
 		f.roll("3")
 		f.Advance(40 * time.Second)

@@ -145,7 +145,7 @@ func TestASetThatHasGoneBackIsScaledByItsStableTemplate(t *testing.T) {
 	})
 }
 
-func TestATemplateThatWasWorseIsJudgedAgainAfterAnUndo(t *testing.T) {
+func TestATemplateThatWasWorseIsNotJudgedAgainAfterAnUndo(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		s := newSite(f, setSpec{Replicas: new(int32(3))}, agent.Needs{})
@@ -156,8 +156,8 @@ func TestATemplateThatWasWorseIsJudgedAgainAfterAnUndo(t *testing.T) {
 		f.roll("1")
 		f.Advance(time.Second)
 		f.roll("late")
-		f.await("RolloutComplete")
-		require.Equal(t, map[string]int{"late": 3}, f.tally(version))
+		s.awaitVerdict()
+		require.Equal(t, map[string]int{"1": 3}, f.tally(version))
 	})
 }
 

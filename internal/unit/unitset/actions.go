@@ -105,7 +105,7 @@ func (a *actions) withdrawMarks() {
 }
 
 // markWorse tells the gateways, which see only units, that the verdict needs no further requests. The mark outlasts a change to another
-// template, and ends when its own gets another chance or is stable.
+// template, and ends when its verdict is overruled or it is stable.
 func (a *actions) markWorse() {
 	latest := latestOf(&a.status).Hash
 	for _, m := range a.members {

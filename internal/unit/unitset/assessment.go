@@ -30,6 +30,8 @@ type assessment struct {
 	untried bool // but see createdSuspended
 	yields  bool // see holdsUpDrain
 	resumes bool // an operator has removed what held the rollout, so its deadline begins again
+
+	staysStalled bool // see repeatsStall
 }
 
 // assess classifies the units of a set, judges its rollout, and sorts the units in the order of their removal.
@@ -69,19 +71,35 @@ func (a *assessment) outgoing(m *member) bool { return m.departure != stays || a
 // begins reports whether this is the first plan of the current revision.
 func (a *assessment) begins() bool { return a.status.Revision != a.set.Status.Revision }
 
-// exceeded reports whether an earlier plan has stopped the current rollout.
+// exceeded reports whether an earlier plan has stopped the rollout of the current template.
 func (a *assessment) exceeded() bool {
-	return reasonOf(&a.set.Status) == agentapi.DeadlineExceeded && !a.begins() && !a.resumes
+	if a.begins() {
+		return a.staysStalled && !a.resumes
+	}
+	return reasonOf(&a.set.Status) == agentapi.DeadlineExceeded && !a.resumes
 }
 
-// fallback returns the revision of the units that keep a set at its size while its rollout does not. The stable one is not brought back
-// once all its units are gone, unless the set is paused or the verdict has stopped the current one.
+// unserved reports whether the set has traffic, of which the current template has yet to serve a request.
+func (a *assessment) unserved() bool { return a.verdict == awaitsRequests && a.requests.Unserved }
+
+// untested reports whether nothing shows that the current template works, although an earlier one has.
+func (a *assessment) untested() bool {
+	return (a.untried || a.unserved()) && !a.ruling.overruled && a.protectsEarlier()
+}
+
+// protectsEarlier is false for a set's first template, for the repair of one that has never worked, and for a return to a trusted one.
+func (a *assessment) protectsEarlier() bool {
+	hasWorked := a.status.StableRevision != 0 || slices.ContainsFunc(a.status.History, func(r revision) bool { return r.Proven })
+	return a.status.Progress != nil && hasWorked && !a.trusts(a.current.Hash)
+}
+
+// fallback returns the revision of the units that keep a set at its size while its rollout does not. That is the stable one, until a
+// rollout that is under way has replaced all its units with some that work.
 func (a *assessment) fallback() *revision {
 	left := func(m *member) bool {
 		return m.hash == a.stable.Hash && (m.active() || (m.class == ended && m.awaitsReplacement(a.now)))
 	}
-	rolloutStopped := a.set.Spec.Paused || a.verdict == awaitsAgents || a.verdict == worse
-	if rolloutStopped || slices.ContainsFunc(a.members, left) {
+	if a.halted || a.untested() || slices.ContainsFunc(a.members, left) {
 		return a.stable
 	}
 	return a.current

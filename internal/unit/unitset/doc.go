@@ -30,10 +30,13 @@
 // all if the set is ordered or has minReadySeconds.
 //
 // A rollout is halted while the set is paused, after its deadline, while it yields to a drain, and under the verdict awaitsAgents. A halted
-// set removes no old unit for the rollout, and still scales and drains. The units that it creates get the stable template, if the set is
-// paused or awaits agents, or a stable unit is left.
+// set removes no old unit for the rollout, and still scales and drains. The units that it creates get the stable template. So do those
+// that keep a set within maxUnavailable, while a stable unit is left or the current template is untested: it is not trusted, and its
+// rollout is untried or has yet to serve a request of the set's traffic.
+//
 // The deadline passes when no further updated unit has become available for progressDeadlineSeconds. That rolls nothing back, and lasts
-// until the set is paused and resumed, is told to continue, or gets another template.
+// until the set is paused and resumed, is told to continue, or gets another template. If the template returns, it is tried again, unless
+// that would stop all units at once.
 //
 // A rollout succeeds, and its template becomes stable, when its units cover their places, and only old units that are busy or on lost
 // agents are left. The loss of units or agents starts no rollout, and leaves the condition Updated true.
@@ -78,7 +81,8 @@
 //
 // # Verdicts
 //
-// Every plan of a rollout judges its template again, and takes the first verdict that applies. Only worse is stored, and so is final.
+// Every plan of a rollout judges its template again, and takes the first verdict that applies. Only worse is stored. It stays with its
+// template, for as long as the history has that.
 // Package evidence compares the requests that gateways report. A set that gets none is never worse, and awaits none.
 //
 //	worse             It fails more requests than the stable one. The stable template becomes current, so the others' units are old and
@@ -135,7 +139,8 @@
 // (sleepers.go).
 //
 // A perAgent set does the same on each matching agent, by default on one at a time and without a surge. It passes over agents that are
-// offline. An agent whose unit has been down for a minute takes up no maxUnavailable, so its unit is replaced beside the others.
+// offline. An agent whose unit has been down for a minute takes up no maxUnavailable, unless the template is untested and too few others
+// work. Like an ordered set, it tries such a template on one of the places that are down (trials.go).
 //
 // An ordered set creates its members from the lowest index, each once the one before is available or has run for a while. It stops one at a
 // time, from the highest index, and one that works only while all others work and none is offline.
@@ -150,7 +155,8 @@
 //
 //  1. A matching agent: no agent could run the template even if it were empty, so no old unit is removed for it.
 //  2. The disruption budget: old units are left, and minAvailable allows none to stop.
-//  3. Another member: an ordered set takes one step at a time. The deadline pauses while it waits to see whether an outage passes.
+//  3. Another member: an ordered set takes one step at a time, and so does a perAgent set in an outage. The deadline pauses while they
+//     wait to see whether an outage passes.
 //  4. A unit that fails: it is replaced or restarted after a back-off.
 //  5. A unit that is not ready: it wakes, restarts on request, or has found no agent for five seconds.
 //  6. Capacity: successors find no agent, and maxUnavailable lets no old unit stop for them.

@@ -182,9 +182,14 @@ func TestSituations(t *testing.T) {
 			limits: "2 1 - 2", units: old(1, "old leaving", "old unplaced"), change: withoutRollout,
 			reason: agentapi.RolloutComplete, message: "u-2 waits for an agent",
 		},
-		"a broken agent is replaced beside another": {
-			limits: "- 0 1 0", units: []string{"old lost", "old broken", "old", "old"},
-			remove: removals{"u-1": forRollout, "u-2": forRollout},
+		"a broken agent does not hold up the trial on another": {
+			limits: "- 0 1 0", units: []string{"old lost", "old broken", "old", "old"}, remove: removals{"u-2": forRollout},
+		},
+		"and is replaced beside another once the template works": {
+			limits: "- 0 1 0", units: []string{"old broken", "old", "new"}, remove: removals{"u-0": forRollout, "u-1": forRollout},
+		},
+		"the last unit that works is not the one to try it": {
+			limits: "- 0 1 0", units: []string{"old", "old broken"}, remove: removals{"u-1": forRollout}, message: "too many units are down",
 		},
 		"a stranded member holds an ordered set": {
 			limits: "3 - - 2", units: []string{"old stranded", "old", "old"}, change: ordered,

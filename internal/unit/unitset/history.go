@@ -19,6 +19,7 @@ const (
 	maxTemplateBytes = 128 << 10
 	maxHistoryBytes  = 384 << 10
 	maxCauseBytes    = 1024
+	maxVerdicts      = 10 // worse revisions that are kept whatever SetSpec.RevisionHistoryLimit is
 )
 
 const causeAnnotation = "kubernetes.io/change-cause"
@@ -97,14 +98,26 @@ func mayRollOut(set *set) bool {
 	return set.Spec.Completions == nil && (set.Status.Progress != nil || set.Status.ObservedGeneration != set.Generation)
 }
 
-// pruneHistory drops the oldest revisions beyond the limits, but neither the current nor that with the number baseline.
+// pruneHistory drops the oldest revisions beyond the limits, but neither the current nor that with the number baseline. The latest worse
+// ones have the first claim to the bytes, since they are the only record of their verdicts.
 func pruneHistory(s *status, limit *int32, baseline int64) {
-	keep, size := 10, 0
+	earlier, size := s.History[:len(s.History)-1], 0
+	verdicts := map[int64]bool{}
+	for _, r := range slices.Backward(earlier) {
+		if wasWorse(r) && len(verdicts) < maxVerdicts && size+sizeOf(&r) <= maxHistoryBytes {
+			verdicts[r.Number] = true
+			size += sizeOf(&r)
+		}
+	}
+
+	keep := 10
 	if limit != nil {
 		keep = int(*limit)
 	}
-	for i := len(s.History) - 2; i >= 0; i-- {
-		keep--
+	for i := len(earlier) - 1; i >= 0; i-- {
+		if keep--; verdicts[s.History[i].Number] {
+			continue
+		}
 		size += sizeOf(&s.History[i])
 		if (keep < 0 || size > maxHistoryBytes) && s.History[i].Number != baseline {
 			s.History = slices.Delete(s.History, i, i+1)

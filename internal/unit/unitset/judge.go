@@ -80,6 +80,7 @@ func (j judgment) judgeTemplate() {
 	})
 	j.storeVerdict()
 
+	j.staysStalled = j.repeatsStall()
 	j.halted = j.set.Spec.Paused || j.exceeded() || j.verdict == awaitsAgents || j.verdict == worse
 	switch {
 	case j.ruling.worse: // no unit is rolled back before the verdict is stored
@@ -97,12 +98,36 @@ func (j judgment) judgeTemplate() {
 // rememberProven records, when a rollout begins, whether a return to the stable template will need a proof. Being stable is not enough,
 // since a first template and that of an empty set become so without one.
 func (j judgment) rememberProven() {
-	if !j.begins() || j.stable.Hash == j.current.Hash {
+	if !j.begins() {
+		return
+	}
+	if before := j.set.Status.Progress; j.status.StableRevision == 0 && before != nil && before.AvailableReplicas > 0 {
+		j.status.History[len(j.status.History)-2].Proven = true // it has worked, although not everywhere
+	}
+	if j.stable.Hash == j.current.Hash {
 		return
 	}
 	stableOf(&j.status).Proven = slices.ContainsFunc(j.members, func(m *member) bool {
 		return m.hash == j.stable.Hash && (m.sleeps() || (m.ready() && remaining(m.status.AvailableAt, proofPeriod(j.set), j.now) == 0))
 	})
+}
+
+// repeatsStall reports whether a rollout begins with a template that has stalled before, in a set that could try it again only at the cost
+// of all its units. Other sets do try, since the cause may have been repaired.
+func (j judgment) repeatsStall() bool {
+	stalled := func(r revision) bool { return r.Hash == j.current.Hash && r.Result == resultStalled }
+	if !j.begins() || !j.protectsEarlier() || !slices.ContainsFunc(j.set.Status.History, stalled) {
+		return false
+	}
+
+	size := j.status.DesiredReplicas // the stored one, since the units have yet to be counted
+	switch surge, _ := j.perAgentLimits(int(size)); {
+	case j.set.Spec.Ordered:
+		return size <= 1
+	case j.set.Spec.PerAgent:
+		return surge == 0 && size <= max(1, j.maxUnavailable())
+	}
+	return j.recreates() || size <= j.maxUnavailable()
 }
 
 // provenByWork reports whether updated units finish their work, and none has failed for the length of a proof. In a pool under load, no

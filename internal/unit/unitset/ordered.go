@@ -19,9 +19,7 @@ const startPatience = 10 * time.Second
 //
 //   - A member that has been initialized is created again whatever the state of the others. Only its first creation waits.
 //   - One member stops at a time, and an available one only while all members that the set keeps work.
-//   - A template that has yet to prove itself replaces no further member while one is down on it, unless as many have been down since
-//     the rollout began, and that member for the whole progress deadline. So it neither spreads through a passing outage, nor has to
-//     repair a quorum with one member.
+//   - A template that has yet to prove itself replaces a member only if mayTry allows that.
 type ordering struct {
 	*actions
 	outcome
@@ -118,50 +116,23 @@ func (o *ordering) countDown() {
 			o.outages.note(name)
 		}
 	}
-	if o.status.Progress == nil {
-		return
-	}
 
-	// mayTry allows as many members to be down on the template as have been down all along.
-	progress := o.status.Progress
 	down := o.status.DesiredReplicas // a quorum may need those that have yet to be created
 	if up := count(o.wanted, (*member).works); up > 0 {
 		down = int32(len(o.wanted)) - up
 	}
-	if o.begins() || down < progress.UnavailableReplicas {
-		progress.UnavailableReplicas = down
-	}
+	o.recordDown(down)
 }
 
-func (o *ordering) isTrial(m *member) bool { return m != nil && o.updated(m) && !m.works() }
-
-// mayTry reports whether a further member may get the current template while some are down on it.
-func (o *ordering) mayTry(name string, trials int32) bool {
-	unrestricted := trials == 0 || o.status.Progress == nil || o.status.StableRevision == 0
-	if unrestricted || o.trusts(o.current.Hash) {
-		return true
-	}
-	return trials < o.status.Progress.UnavailableReplicas && o.mayRepair(name)
-}
-
-// mayRepair reports whether the outage of a member is a reason to give it a template on which another is down. An undo need not wait.
-func (o *ordering) mayRepair(name string) bool {
-	return o.outages.has(name) && (o.ruling.overruled || o.current.Proven || o.outages.lasted(name, deadlineOf(o.set)))
-}
-
-// awaitOutage records that the rollout waits only for mayRepair, which does not use up its own deadline.
+// awaitOutage records whether the rollout waits for the outage of a member to last.
 func (o *ordering) awaitOutage() {
-	if o.halted || o.status.Progress == nil || o.trials >= o.status.Progress.UnavailableReplicas {
-		return
-	}
 	for index, m := range o.wanted {
-		name := memberName(o.set, index)
-		_, down := o.outages.noted[name]
-		downOnOldTemplate := down && !o.isTrial(m) && !m.works()
-		if downOnOldTemplate && !o.mayTry(name, o.trials) {
+		if o.isTrial(m) || m.works() {
+			continue
+		}
+		if message := o.awaitRepair(memberName(o.set, index), o.trials); message != "" {
 			o.awaitsEnd = true
-			const format = `%s is down too, and gets this template once that has lasted %s, or you run "rollout continue"`
-			o.waitFor(format, name, deadlineOf(o.set))
+			o.waitFor("%s", message)
 			return
 		}
 	}
@@ -169,11 +140,7 @@ func (o *ordering) awaitOutage() {
 
 // revisionFor returns the template of a member that is created while others are down on the current one.
 func (o *ordering) revisionFor(name string, trials int32) *revision {
-	worked := o.hasPassed()
-	switch {
-	case o.halted && worked:
-		return o.fallback()
-	case !o.halted && (worked || o.mayTry(name, trials)):
+	if o.spreads() || (!o.halted && o.mayTry(name, trials)) {
 		return o.current
 	}
 	return o.stable

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// shortOutage is how long a place may be down without being broken. An ordered set waits longer: see mayRepair.
+	// shortOutage is how long a place may be down without being broken. Getting an untested template takes longer: see mayRepair.
 	shortOutage = time.Minute
 
 	// maxOutages limits the size of the status. Further places do not count as broken.

@@ -23,23 +23,20 @@ type place struct {
 	name        string
 	old, new    *member
 	terminating bool // it has a deleted unit that may still be running
+	trial       bool // it has a unit that isTrial, or waits to replace one that has failed
+	onlyCurrent bool // see machine
 
-	broken bool // it has been down for long, and not because of the current template
-	held   bool // it is down but may recover, so it does not get an untried template
+	down   bool // none of its units works, or only for a moment
+	outage bool // and not because of the current template
+	broken bool // and for so long that it takes up no maxUnavailable
+	held   bool // it does not get the current template now
 }
 
 func planPerAgent(a *actions) outcome {
 	a.collectEnded()
 	p := &perAgent{actions: a, outcome: newOutcome()}
 	p.findPlaces()
-
-	// If all places are held, one tries the template, since it may be what ends their outage.
-	if len(p.places) > 0 && !slices.ContainsFunc(p.places, func(pl place) bool { return !pl.held }) {
-		p.places[0].held = false
-	}
-	for _, pl := range p.places {
-		p.fill(pl)
-	}
+	p.recordDown(count(p.places, func(pl place) bool { return pl.down }))
 
 	desired := int(p.status.DesiredReplicas)
 	surge, maxUnavailable := p.perAgentLimits(desired)
@@ -51,6 +48,13 @@ func planPerAgent(a *actions) outcome {
 
 	online := p.status.DesiredReplicas - p.status.OfflineReplicas
 	p.closedAgents = online - p.target
+
+	if p.untested() && !p.halted {
+		p.limitTrials(int32(surge), int32(unavailable))
+	}
+	for _, pl := range p.places {
+		p.fill(pl, surge)
+	}
 	if !p.halted {
 		p.rollOver(surge, min(rollout.Share(maxUnavailable, int(online)), unavailable-int(p.toleratedCasualties())))
 	}
@@ -69,7 +73,7 @@ func (p *perAgent) findPlaces() {
 		delete(byAgent, host.name)
 		switch {
 		case host.open:
-			p.places = append(p.places, p.placeOf(host.name, members))
+			p.places = append(p.places, p.placeOf(host, members))
 			p.scope = append(p.scope, members...)
 		case (!host.matches && host.online) || host.evacuated:
 			p.vacate(host, members)
@@ -94,6 +98,11 @@ func (p *perAgent) findPlaces() {
 func (p *perAgent) vacate(host machine, members []*member) {
 	// Such a template may exclude agents by mistake, and that of an old unit may still match.
 	keepsOld := p.set.Spec.Paused || p.untried
+	vacant := !slices.ContainsFunc(members, func(m *member) bool { return m.active() || m.class == terminating })
+	dueToStable := host.onlyStable && p.untested() && !p.hasPassed()
+	if vacant && dueToStable {
+		p.create(1, creation{revision: p.stable, agent: host.name})
+	}
 
 	for _, m := range filter(members, (*member).active) {
 		switch {
@@ -113,8 +122,9 @@ func (p *perAgent) vacate(host machine, members []*member) {
 }
 
 // placeOf sorts the units of an agent, and removes those beyond one old and one updated unit.
-func (p *perAgent) placeOf(name string, members []*member) place {
-	pl := place{name: name, terminating: slices.ContainsFunc(members, inClass(terminating))}
+func (p *perAgent) placeOf(host machine, members []*member) place {
+	name := host.name
+	pl := place{name: name, terminating: slices.ContainsFunc(members, inClass(terminating)), onlyCurrent: host.onlyCurrent}
 	for _, m := range slices.Backward(filter(members, (*member).active)) {
 		slot := &pl.old
 		if p.updated(m) {
@@ -126,10 +136,13 @@ func (p *perAgent) placeOf(name string, members []*member) place {
 	}
 
 	down := func(m *member) bool { return p.isDown(name, m) || p.mayFailAgain(name, m) }
-	if down(pl.old) && down(pl.new) && p.failedEarlier(name, members) {
+	pl.down = down(pl.old) && down(pl.new)
+	pl.trial = p.isTrial(pl.new) || slices.ContainsFunc(members, func(m *member) bool {
+		return p.updated(m) && slices.Contains(p.backingOff, m)
+	})
+	if pl.outage = pl.down && p.failedEarlier(name, members); pl.outage {
 		p.outages.note(name)
 		pl.broken = p.outages.broken(name) && p.isDown(name, pl.old) // otherwise the budget must cover its unit
-		pl.held = p.untried && !p.trusts(p.current.Hash) && (!pl.broken || pl.old.works())
 	}
 
 	brokenRegardless := pl.broken && !p.untried && pl.old == nil
@@ -174,14 +187,84 @@ func (p *perAgent) excuse(updated []*member) {
 	}
 }
 
-// fill gives an agent a unit if it has none.
-func (p *perAgent) fill(pl place) {
+// limitTrials holds the places that are not to get an untested template, since maxSurge and maxUnavailable limit only those that work.
+func (p *perAgent) limitTrials(surge, unavailable int32) {
+	trials := count(p.places, func(pl place) bool { return pl.trial })
+	outages := count(p.places, func(pl place) bool { return pl.outage })
+	anyWorks := slices.ContainsFunc(p.places, func(pl place) bool { return !pl.down && !pl.busy() })
+
+	// A trial tells more on a machine that works. But it has to leave another, and as many as there are places that may recover.
+	left := int32(len(p.places)) - outages - unavailable
+	recovering := count(p.places, func(pl place) bool { return pl.outage && !p.mayRepair(pl.name) })
+	widespread := !anyWorks || (surge == 0 && left < max(1, recovering))
+
+	slices.SortStableFunc(p.places, byClaimToTrial)
+	for i := range p.places {
+		pl := &p.places[i]
+		mayRecoverSoon := pl.outage && (!pl.broken || pl.old.works())
+		pl.broken = pl.broken && !widespread && !pl.trial // nothing tells whether the machine or the template keeps a trial down
+
+		switch {
+		case !pl.down, pl.old != nil && pl.old.unproven:
+			continue
+		case pl.trial: // an old unit beside it may recover, but may also hold the capacity that the only trial needs
+			needsCapacity := trials == 1 && pl.new != nil && p.fitsNowhere(pl.new)
+			pl.held = pl.old != nil && !needsCapacity
+			continue
+		case pl.old == nil && !pl.outage: // the rollout may have emptied it, but so may a deletion
+			pl.held = !pl.onlyCurrent && !p.spreads() && trials >= max(1, surge, unavailable)
+		case pl.busy(), pl.outage && !widespread, mayRecoverSoon && anyWorks:
+			pl.held = true
+		default:
+			pl.held = !p.mayTry(pl.name, trials)
+		}
+
+		if !pl.held {
+			trials++
+		} else if widespread && !p.awaitsEnd {
+			p.awaited = p.awaitRepair(pl.name, trials)
+			p.awaitsEnd = p.awaited != ""
+		}
+	}
+
+	sparesUnits := widespread && anyWorks && outages > 0
+	if sparesUnits && !p.awaitsEnd {
+		p.awaited = "too many units are down to try this template in place of one that works, unless you run " + overrule
+	}
+}
+
+func (pl place) busy() bool { return pl.old != nil && pl.old.busy }
+
+// byClaimToTrial sorts first the places on which the rollout may have begun a trial: it has emptied them, or prepares a successor.
+func byClaimToTrial(a, b place) int {
+	rank := func(pl place) int {
+		switch {
+		case pl.old == nil && !pl.outage:
+			return 0
+		case pl.old == nil:
+			return 1
+		}
+		return 2
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), byPreparation(a.old, b.old))
+}
+
+// fill gives an agent a unit if it has none. With a surge, a halted rollout also restores the stable one beside one that does not serve.
+func (p *perAgent) fill(pl place, surge int) {
+	if pl.old != nil || pl.terminating {
+		return
+	}
+	rev := p.current
+	if p.halted || (pl.held && !pl.onlyCurrent) {
+		rev = p.fallback()
+	}
+
+	stable := rev.Hash != p.current.Hash
+	restores := stable && surge > 0 && p.state(pl.new) != rollout.Available
 	switch {
-	case pl.old != nil || pl.new != nil || pl.terminating:
-	case p.halted || pl.held:
-		p.create(1, creation{revision: p.fallback(), agent: pl.name})
-	default:
-		p.create(1, creation{revision: p.current, agent: pl.name})
+	case stable && pl.onlyCurrent: // it would never be placed
+	case pl.new == nil, restores:
+		p.create(1, creation{revision: rev, agent: pl.name})
 	}
 }
 
@@ -191,7 +274,7 @@ func (p *perAgent) rollOver(surge, unavailable int) {
 	room, slots := surge, make([]rollout.Slot, len(p.places))
 	for i, pl := range p.places {
 		slots[i] = rollout.Slot{
-			Old: p.state(pl.old), New: p.state(pl.new), Pinned: pl.held || (pl.old != nil && (pl.old.busy || pl.old.retained)),
+			Old: p.state(pl.old), New: p.state(pl.new), Pinned: pl.held || pl.busy() || (pl.old != nil && pl.old.retained),
 			Wanted: surge > 0 || !pl.broken, // which keeps a broken place from taking up maxUnavailable
 		}
 		if p.takesUpSurge(pl) {

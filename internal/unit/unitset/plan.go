@@ -29,11 +29,13 @@ type outcome struct {
 	excusedPlaces int32            // how many of target fail as they did before the rollout
 	excused       map[*member]bool // their updated units
 
+	// Of perAgent and ordered sets.
+	awaited   string // what the next step waits for
+	awaitsEnd bool   // see awaitRepair
+
 	// Of an ordered set.
-	awaited     string // what the next step waits for
 	obstacle    string // see plan.obstacle
 	awaitsAgent bool   // the rollout cannot proceed until an offline agent returns
-	awaitsEnd   bool   // or until an outage ends, or has lasted the progress deadline
 	shrinking   bool   // members beyond the set's size have yet to be removed
 }
 

@@ -30,9 +30,8 @@ func planReplicas(a *actions) outcome {
 	a.collectEnded()
 	r := &replicas{actions: a, outcome: newOutcome(), maxSurge: a.set.Spec.MaxSurge, maxUnavailable: a.set.Spec.MaxUnavailable}
 
-	wholeGang := r.isWholeGang()
-	recreates := wholeGang || r.isExclusiveSingleton()
-	if recreates { // the strategy Recreate of Deployments
+	wholeGang, recreates := r.isWholeGang(), r.recreates()
+	if recreates {
 		r.maxSurge, r.maxUnavailable = new(intstr.FromInt32(0)), new(intstr.FromString("100%"))
 	} else if r.set.Spec.Spare != nil {
 		r.limitBySpare()
@@ -51,16 +50,19 @@ func planReplicas(a *actions) outcome {
 	return r.outcome
 }
 
+// recreates reports whether a set of replicas stops all old units first, like a Deployment with the strategy Recreate.
+func (a *assessment) recreates() bool { return a.isWholeGang() || a.isExclusiveSingleton() }
+
 // isExclusiveSingleton reports whether a set has one replica that must not run twice, and does not ask for a surge. Limits that forbid
 // stopping that replica first do so too.
-func (r *replicas) isExclusiveSingleton() bool {
-	spec := &r.set.Spec
+func (a *assessment) isExclusiveSingleton() bool {
+	spec := &a.set.Spec
 	asksForSurge := spec.Spare != nil || spec.MaxSurge != nil || rollout.Share(spec.MinAvailable, 1) > 0 ||
 		(spec.MaxUnavailable != nil && rollout.Resolve(1, nil, spec.MaxUnavailable).Unavailable == 0)
-	if r.status.DesiredReplicas != 1 || asksForSurge {
+	if a.status.DesiredReplicas != 1 || asksForSurge {
 		return false
 	}
-	return r.exclusive || slices.ContainsFunc(r.members, func(m *member) bool {
+	return a.exclusive || slices.ContainsFunc(a.members, func(m *member) bool {
 		return !m.status.Ended() && m.status.Policy.OnLost == agent.Exclusive
 	})
 }
@@ -75,8 +77,8 @@ func (r *replicas) plan() {
 	r.target, r.tolerated = r.limits.Desired, r.limits.Unavailable
 	stage := r.chooseStage()
 
-	// An old unit counts even while it is unavailable, since it may recover. An updated one does not.
-	counts := func(m *member) bool { return !r.updated(m) || r.covers(m) }
+	// An old unit counts even while it is unavailable, since it may recover. An updated one does not, nor while it serves no request.
+	counts := func(m *member) bool { return !r.updated(m) || (r.covers(m) && !r.unserved()) }
 	spare := r.limits.Spare(count(r.leaving, counts), count(r.kept, counts))
 	r.removeUnavailable(spare)
 

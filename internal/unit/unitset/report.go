@@ -156,7 +156,7 @@ func (r *report) scaledToZero() bool {
 // needsNoProof reports whether a set that is scaled to zero has no use for an earlier template. A rollout that began while it had units
 // continues when it has some again.
 func (r *report) needsNoProof() bool {
-	beginsEmpty := r.begins() && r.set.Status.Replicas == 0
+	beginsEmpty := r.begins() && r.set.Status.Replicas == 0 && !r.exceeded()
 	return r.scaledToZero() && (beginsEmpty || r.status.StableRevision == 0 || r.trusts(r.current.Hash))
 }
 
@@ -207,7 +207,10 @@ func (r *report) describeUnits() string {
 		{n: r.closedAgents, state: "on agents that take no new units"},
 	})
 
-	if s.Progress != nil && r.scaledToZero() {
+	switch {
+	case r.late && s.Progress.Time == nil: // see repeatsStall
+		text += "; this template has stalled before, so it replaces no unit until you run " + overrule
+	case s.Progress != nil && r.scaledToZero():
 		text += "; the template has to prove itself when the set is scaled up"
 	}
 	return text

@@ -3,6 +3,7 @@ package unitset
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -95,10 +96,11 @@ func (j judgment) storeVerdict() {
 	}
 }
 
-// restoreVerdict gives the new revision of s the verdict of an earlier one with the same template, if that was undone for being worse.
-// Otherwise a template that returns gets another chance, since the cause may have been repaired.
+func wasWorse(r revision) bool { return r.Result == resultWorse }
+
+// restoreVerdict gives the new revision of s the verdict of an earlier one with the same template, if that was worse.
 func restoreVerdict(set *set, s *status, earlier *revision) {
-	if earlier.Result == resultWorse && set.Annotations[agentapi.UndoneAnnotation] == strconv.FormatInt(earlier.Number, 10) {
+	if wasWorse(*earlier) {
 		controller.SetCondition(&s.Conditions, set, metav1.Condition{
 			Type: agentapi.TemplateAccepted, Status: metav1.ConditionFalse, Reason: agentapi.Worse,
 			Message: revisionPrefix(s) + earlier.Message, LastTransitionTime: *cmp.Or(earlier.StartedAt, &metav1.Time{}),
@@ -109,7 +111,7 @@ func restoreVerdict(set *set, s *status, earlier *revision) {
 // closeRuling ends the ruling of a rollout that succeeds. The history keeps the evidence against a template that was found to be worse.
 func closeRuling(s *status) {
 	_, text := storedVerdict(s)
-	if evidence, wasWorse := strings.CutPrefix(text, overruledPrefix); wasWorse {
+	if evidence, overruled := strings.CutPrefix(text, overruledPrefix); overruled {
 		latestOf(s).Result, latestOf(s).Message = resultOverruled, evidence
 	}
 	meta.RemoveStatusCondition(&s.Conditions, agentapi.TemplateAccepted)
@@ -117,8 +119,8 @@ func closeRuling(s *status) {
 
 // goalOf returns a set with the template that its units are to get, which is the stable one if its own is worse.
 func goalOf(stored *set) *set {
-	undone := stored.Annotations[agentapi.UndoneAnnotation] != ""
-	if !undone && !meta.IsStatusConditionFalse(stored.Status.Conditions, agentapi.TemplateAccepted) {
+	mayBeRestored := mayRollOut(stored) && slices.ContainsFunc(stored.Status.History, wasWorse)
+	if !mayBeRestored && !meta.IsStatusConditionFalse(stored.Status.Conditions, agentapi.TemplateAccepted) {
 		return stored
 	}
 	s := recordRevision(stored)

@@ -215,8 +215,8 @@ func TestPlanPerAgentWithAnUnreadyUnit(t *testing.T) {
 		"it may recover":         {units: units{"b": "unready"}, change: downFor(59)},
 		"it takes up the limit":  {units: units{"a+": "prepared", "b": "unready"}},
 		"all may recover":        {units: units{"a": "unready", "b": "unready"}, create: "new+a"},
-		"it is broken":           {units: units{"b": "unready"}, change: downFor(60), create: "new+a new+b"},
-		"it takes up no limit":   {units: units{"a+": "prepared", "b": "unready"}, change: downFor(60), create: "new+b", remove: "a"},
+		"it is broken":           {units: units{"b": "unready"}, change: downFor(60), create: "new+b"},
+		"it takes up no limit":   {units: units{"b": "unready", "c": ""}, change: downFor(60), create: "new+a"},
 		"it has recovered":       {change: downFor(60), create: "new+a"},
 		"the clock was set back": {units: units{"b": "unready"}, change: downFor(-3600)},
 	} {

@@ -7,8 +7,8 @@ import (
 )
 
 // isWholeGang reports whether the removal of one unit fails the others. Ended units count until another template is stable.
-func (r *replicas) isWholeGang() bool {
-	return slices.ContainsFunc(r.members, func(m *member) bool { return m.wholeGang && (!m.status.Ended() || m.hash == r.stable.Hash) })
+func (a *assessment) isWholeGang() bool {
+	return slices.ContainsFunc(a.members, func(m *member) bool { return m.wholeGang && (!m.status.Ended() || m.hash == a.stable.Hash) })
 }
 
 // keepGangWhole completes the plan of a whole gang, which is replaced all at once. A rollout in steps would never end: each removal fails

@@ -37,7 +37,7 @@ func (a *assessment) yielded() bool {
 // inWayOfDrain returns the test for the units on which a halted rollout has spent what a drain needs.
 func (a *assessment) inWayOfDrain() func(*member) bool {
 	reclaims := a.halted && a.drainsToStable()
-	useless := a.verdict == awaitsRequests && a.requests.Unserved && !a.requests.Blameless // ready, but no successor of a drained unit
+	useless := a.unserved() && !a.requests.Blameless // ready, but no successor of a drained unit
 	return func(m *member) bool {
 		return reclaims && m.active() && a.updated(m) && (useless || !a.covers(m)) && !m.suspect()
 	}
