@@ -45,7 +45,8 @@
 // (flaws_test.go), a dependency that fails every version, a machine that goes off during a rollout, or a client that provokes errors. Their
 // sets have random sizes, budgets, minReadySeconds and concurrency. Clients give up, may be sparse, and thin out during long waits
 // (traffic_test.go). While a healthy replica has capacity, nine of ten requests must be served (served_test.go). Once a flaw is evident,
-// its rollout must take no further good unit or machine (badrollout_test.go). Only some seeds of such a trigger meet a given fault:
+// its rollout must take no further good unit or machine (badrollout_test.go), also if units are deleted, the set is scaled to
+// zero, or the template is applied again (lastgood_test.go). Only some seeds of such a trigger meet a given fault:
 //
 //	go test ./internal/tests/clustersim -run Service -strict -triggers bad-machine -seeds 100 -longest 5m
 //

@@ -197,12 +197,10 @@ func rollOutBadIn(d dependency) func(*service) {
 		}
 		ctx, cancel := context.WithCancel(s.using)
 		defer cancel()
-		began := func() {}
-		switch {
-		case d == forRequests:
+		began := func() { s.keepMembers(ctx, a) }
+		if d == forRequests {
 			s.keepBudgets()
-		case a.has("ordered"): // any other set may replace units that are not ready
-			began = func() { s.keepMembers(ctx, a) }
+			began = func() {}
 		}
 		s.failDependency(d, func() { s.release(1, f) }, began)
 		s.wait(a.proof() + 5*time.Second)
@@ -211,14 +209,18 @@ func rollOutBadIn(d dependency) func(*service) {
 	}
 }
 
-// keepMembers demands all good members but one during an outage that begins now, and until ctx is canceled. A set may try to repair its
-// quorum once the outage has lasted the progress deadline.
+// keepMembers demands a set's budget of good units during an outage that begins now, and until ctx is canceled. One member or machine may
+// try the template, and the others once the outage has lasted the progress deadline.
 func (s *service) keepMembers(ctx context.Context, a *app) {
+	least := a.budget()
+	if a.has("per-agent") {
+		least = min(least, a.size()-1)
+	}
 	for c, limit := range map[check]time.Duration{budgetCheck: electionTime, oneMemberCheck: progressDeadline - reportTime} {
 		s.users.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, limit)
 			defer cancel()
-			s.record.watch(ctx, c, a, a.budget(), 0)
+			s.record.watch(ctx, c, a, least, 0)
 		})
 	}
 }

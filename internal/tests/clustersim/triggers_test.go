@@ -105,6 +105,15 @@ var triggers = []trigger{
 	ofHealth(trigger{name: "errors", run: outageOf(forRequests), spares: anyUnit}),
 	ofHealth(trigger{name: "rollout-in-errors", run: rollOutGoodIn(forRequests)}),
 	ofHealth(trigger{name: "bad-in-errors", run: rollOutBadIn(forRequests)}),
+	ofHealth(trigger{name: "bad-again", run: (*service).applyWorseAgain}),
+	{
+		name: "bad-deleted", run: loseUnitsBesideBad((*service).deleteUnits), shapes: rollingSets, with: "probes", without: "sleep data",
+		alone: true,
+	},
+	{
+		name: "bad-scaled", run: loseUnitsBesideBad((*service).scaleToZeroAndBack), shapes: "singleton replicas ordered", with: "probes",
+		without: "sleep", alone: true,
+	},
 
 	ofTraffic("traffic-errors", rollOutUseless(failsAll)),
 	ofTraffic("traffic-hangs", rollOutUseless(hangs)),

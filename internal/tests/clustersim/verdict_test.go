@@ -30,7 +30,7 @@ const (
 	haltCheck        check = "halt"        // once a flaw is evident, a rollout takes no good unit of the budget
 	spreadCheck      check = "spread"      // nor a further machine
 	fallbackCheck    check = "fallback"    // and the units of a worse template give way to stable ones
-	oneMemberCheck   check = "one-member"  // during an outage, an unproven template reaches one member of an ordered set
+	oneMemberCheck   check = "one-member"  // during an outage, an unproven template reaches one member or machine
 	casualtyCheck    check = "casualty"    // a good rollout completes without a machine, if its budget has room
 	singletonCheck   check = "singleton"   // an Exclusive singleton without a surge never runs twice
 	undisturbedCheck check = "undisturbed" // no unit stops without a reason
