@@ -70,7 +70,7 @@ func TestABadTemplateTakesNoMachinesInAnOutage(t *testing.T) {
 						return nil
 					})
 				}
-				c.spec.ProgressDeadlineSeconds = 150
+				c.spec.ProgressDeadlineSeconds = 200 // beyond the back-off of units that exit
 				f.submit(c.spec)
 				f.Advance(15 * time.Second)
 				before := f.serving("1")
@@ -78,7 +78,9 @@ func TestABadTemplateTakesNoMachinesInAnOutage(t *testing.T) {
 				outage.Store(true)
 				f.Advance(70 * time.Second)
 				f.roll("hangs")
-				f.Advance(65 * time.Second)
+				if f.Advance(30 * time.Second); c.unused { // its outages count from the change of the template
+					f.Advance(35 * time.Second)
+				}
 				require.Equal(t, c.serving, f.serving("1"))
 
 				outage.Store(false)

@@ -300,7 +300,8 @@ func (o *ordering) replaceNext() {
 			o.waitFor("%s stays until %s, which is busy, has been replaced", m.name(), busy.name())
 			return
 		default:
-			if !o.lacksAgents(m) && o.allWork(m) {
+			staysStable := !m.works() && !m.leaving() && !o.mayTry(m.name(), o.trials) // it would only be created again as it is
+			if !o.lacksAgents(m) && o.allWork(m) && !staysStable {
 				o.removeOutgoing(m)
 			}
 			return
