@@ -1,13 +1,13 @@
 package https
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
@@ -26,6 +26,8 @@ type Kubeconfig struct {
 	// LoadKubeconfig once the file's server has been changed to a URL that is not among them.
 	Servers []string
 }
+
+const defaultName = "keelson"
 
 // serversExtension is the name of a cluster's extension that holds a serverList.
 const serversExtension = "keelson.dev/servers"
@@ -122,10 +124,7 @@ func (k Kubeconfig) Encode() ([]byte, error) {
 	if k.Server == "" {
 		return nil, errors.New("kubeconfig: Server is required, such as https://127.0.0.1:6443")
 	}
-	name := k.Name
-	if name == "" {
-		name = "keelson"
-	}
+	name := cmp.Or(k.Name, defaultName)
 	written := writtenCluster{Name: name}
 	written.Cluster.cluster = cluster{Server: k.Server, ServerName: k.ServerName, CAData: k.CAData}
 	if len(k.Servers) > 0 {
@@ -142,16 +141,4 @@ func (k Kubeconfig) Encode() ([]byte, error) {
 		return nil, fmt.Errorf("kubeconfig: %w", err)
 	}
 	return data, nil
-}
-
-// Write writes the file atomically and durably, readable by its owner alone, because it holds a key.
-func (k Kubeconfig) Write(path string) error {
-	data, err := k.Encode()
-	if err != nil {
-		return err
-	}
-	if err := files.ReplacePath(path, data, 0o600); err != nil {
-		return fmt.Errorf("kubeconfig: %w", err)
-	}
-	return nil
 }

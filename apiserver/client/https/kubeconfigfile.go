@@ -101,8 +101,13 @@ func sameCluster(a, b *Config) bool {
 			return true
 		}
 	}
-	for ca, rest := pem.Decode(a.CAData); ca != nil; ca, rest = pem.Decode(rest) {
-		if bytes.Contains(b.CAData, pem.EncodeToMemory(ca)) {
+	return shareCA(a.CAData, b.CAData)
+}
+
+// shareCA reports whether two bundles have a CA in common.
+func shareCA(a, b []byte) bool {
+	for ca, rest := pem.Decode(a); ca != nil; ca, rest = pem.Decode(rest) {
+		if bytes.Contains(b, pem.EncodeToMemory(ca)) {
 			return true
 		}
 	}

@@ -1,0 +1,95 @@
+package https_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+)
+
+// newIssuer returns a function that creates kubeconfigs of a new cluster.
+func newIssuer(t *testing.T) func(user, server string) https.Kubeconfig {
+	ca, err := pki.NewCA("ca", time.Hour)
+	require.NoError(t, err)
+	return func(user, server string) https.Kubeconfig {
+		pair, err := ca.Issue(pki.Request{CommonName: user})
+		require.NoError(t, err)
+		return https.Kubeconfig{Server: server, CAData: ca.CertPEM(), CertData: pair.CertPEM, KeyData: pair.KeyPEM}
+	}
+}
+
+func TestWriteReplacesOnlyItsOwnKubeconfig(t *testing.T) {
+	ours, theirs := newIssuer(t), newIssuer(t)
+	encode := func(k https.Kubeconfig) string { // as 896201d6 wrote files
+		data, err := k.Encode()
+		require.NoError(t, err)
+		return string(data)
+	}
+	const here, elsewhere = "https://127.0.0.1:1", "https://10.0.0.1:1"
+	for name, c := range map[string]struct {
+		old      string
+		replaced bool
+	}{
+		"empty":                 {"\n", true},
+		"at another address":    {encode(ours("admin", elsewhere)), true},
+		"with CRLF":             {strings.ReplaceAll(encode(ours("admin", here)), "\n", "\r\n"), true},
+		"before a new start":    {encode(theirs("admin", here)), true},
+		"a remote cluster":      {encode(theirs("admin", elsewhere)), false},
+		"a cluster set aside":   {strings.ReplaceAll(encode(theirs("admin", here)), "keelson", "staging"), false},
+		"another user":          {encode(ours("alice", here)), false},
+		"a token":               {encode(https.Kubeconfig{Server: here, Token: "s3cret"}), false},
+		"with another document": {encode(ours("admin", here)) + "---\na: b\n", false},
+		"text":                  {"notes\n", false},
+		"a comment":             {"# notes\n", false},
+		"binary":                {"\x00\xff", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path, want := filepath.Join(t.TempDir(), "config"), ours("admin", "https://127.0.0.1:2")
+			require.NoError(t, os.WriteFile(path, []byte(c.old), 0o600))
+			err := want.Write(path)
+			if !c.replaced {
+				require.ErrorContains(t, err, path+" is left unchanged")
+				data, err := os.ReadFile(path)
+				require.NoError(t, err)
+				require.Equal(t, c.old, string(data))
+				return
+			}
+			require.NoError(t, err)
+			got, err := https.LoadKubeconfig(path)
+			require.NoError(t, err)
+			require.Equal(t, https.Config{Server: want.Server, CAData: want.CAData, CertData: want.CertData, KeyData: want.KeyData}, got)
+		})
+	}
+}
+
+func TestWriteKeepsEdits(t *testing.T) {
+	issue, path := newIssuer(t), filepath.Join(t.TempDir(), "config")
+	require.NoError(t, issue("admin", "https://127.0.0.1:1").Write(path))
+	data, err := os.ReadFile(path)
+	require.NoError(t, err)
+	edited := "# mine\n\n" + strings.NewReplacer(
+		"127.0.0.1", "api.example.com",
+		"    user: keelson\n", "    user: renamed\n    namespace: shop # usually\n",
+		"- name: keelson\n  user:", "- name: bob\n  user: {token: s3cret}\n- name: renamed\n  user:",
+	).Replace(string(data))
+	require.NoError(t, os.WriteFile(path, []byte(edited), 0o600))
+
+	renewed := issue("admin", "https://127.0.0.1:2")
+	renewed.Servers = []string{"https://127.0.0.1:3"}
+	require.NoError(t, renewed.Write(path))
+	data, err = os.ReadFile(path)
+	require.NoError(t, err)
+	for _, edit := range []string{"# mine\n", "namespace: shop # usually\n", "user: {token: s3cret}\n"} {
+		require.Contains(t, string(data), edit)
+	}
+	got, err := https.LoadKubeconfig(path)
+	require.NoError(t, err)
+	want := https.Config{Server: "https://api.example.com:1", CAData: renewed.CAData, CertData: renewed.CertData, KeyData: renewed.KeyData}
+	require.Equal(t, want, got)
+}
