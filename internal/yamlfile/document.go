@@ -2,6 +2,7 @@ package yamlfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
 	yamlconv "sigs.k8s.io/yaml"
 )
 
@@ -25,12 +27,17 @@ func (d *Document) JSON() ([]byte, error) {
 	if json.Valid(d.Text) {
 		return d.Text, nil
 	}
+	if err := d.checkComments(); err != nil {
+		return nil, err
+	}
 	data, err := yamlconv.YAMLToJSONStrict(d.Text)
 	if err != nil && bytes.Contains(d.Text, []byte("<<")) && onlyOverridesMergedKeys(d.Text) {
 		data, err = yamlconv.YAMLToJSON(d.Text) // the strict conversion takes a key that overrides a merged one for a duplicate
 	}
 	if err != nil {
-		return nil, d.inFile(err)
+		var root yaml.Node
+		_ = yaml.Unmarshal(d.Text, &root) // only to locate the error
+		return nil, d.inFile(cmp.Or(checkPlaceholders(&root), err))
 	}
 	return data, nil
 }

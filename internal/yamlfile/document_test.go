@@ -31,3 +31,25 @@ func TestAMergedKeyNeverReplacesAnEarlierOne(t *testing.T) {
 	require.NoError(t, err)
 	require.JSONEq(t, `{"base": {"a": 1}, "own": {"a": 3, "b": 2}}`, string(data))
 }
+
+func TestPlaceholdersAndCommentsAreNamed(t *testing.T) {
+	for text, want := range map[string]string{
+		"a: 1\nname: {{name}}\n":                   "line 2 has a template's",
+		"a:\n- {b: {{ .Values.b }}}\n":             "line 2 has a template's",
+		"// about it\n{\"a\": 1}\n":                "line 1 has a comment",
+		"{\n\"a\": \"//\",\n\"b\": true // c\n}\n": "line 3 has a comment",
+		"{\"a\": [1, /* 2, */ 3]}\n":               "line 1 has a comment",
+		"a: '{{b}}'\nc: [//d, e // f]\n":           "",
+		"{\"a\": http://b, \"c\": '//'} # //\n":    "",
+	} {
+		_, jsonErr := (&yamlfile.Document{Text: []byte(text), Line: 1}).JSON()
+		_, parseErr := yamlfile.Parse([]byte(text))
+		for _, err := range []error{jsonErr, parseErr} {
+			if want == "" {
+				require.NoError(t, err, text)
+			} else {
+				require.ErrorContains(t, err, want, text)
+			}
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package yamlfile
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -41,6 +42,9 @@ func parseSyntax(data []byte) (*yaml.Node, error) {
 	if err != nil || len(docs) == 0 {
 		return nil, err
 	}
+	if err := docs[0].checkComments(); err != nil {
+		return nil, err
+	}
 	// With the padding, nodes and errors have the line numbers of the file.
 	padded := append([]byte(strings.Repeat("\n", docs[0].Line-1)), docs[0].Text...)
 	var root yaml.Node
@@ -56,9 +60,9 @@ func parseSyntax(data []byte) (*yaml.Node, error) {
 	return root.Content[0], nil
 }
 
-// check rejects pasted characters, duplicate keys and unbounded aliases.
+// check rejects pasted characters, placeholders, duplicate keys and unbounded aliases.
 func check(n *yaml.Node) error {
-	if err := checkPasted(n); err != nil {
+	if err := cmp.Or(checkPasted(n), checkPlaceholders(n)); err != nil {
 		return err
 	}
 	if err := n.Decode(new(any)); err != nil {
