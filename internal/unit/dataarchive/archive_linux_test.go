@@ -186,6 +186,21 @@ func TestAFileWithTooManyHolesKeepsThem(t *testing.T) {
 	require.Equal(t, describe(t, dir), describe(t, copied))
 }
 
+func TestGzipMayBePaddedWithZeros(t *testing.T) {
+	archive := ordinary(t, tar.Header{Name: "a", Size: 5})
+	whole, split := compress(archive), append(compress(archive[:700]), compress(archive[700:])...)
+	for _, zeros := range []int{0, 1, 9, 10240 - len(whole)} {
+		for _, stream := range [][]byte{whole, split} {
+			_, _, err := extract(t, append(bytes.Clone(stream), make([]byte, zeros)...))
+			require.NoError(t, err, "%d zeros", zeros)
+		}
+		_, _, err := extract(t, append(bytes.Clone(whole[:len(whole)-6]), make([]byte, zeros)...))
+		require.Error(t, err, "truncated, and %d zeros", zeros)
+		_, _, err = extract(t, append(append(bytes.Clone(whole), make([]byte, zeros)...), "more than padding"...))
+		require.Error(t, err, "%d zeros and text", zeros)
+	}
+}
+
 func TestNoPartOfAnArchiveIsTakenForTheWhole(t *testing.T) {
 	dir := newDir(t)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "a"), []byte("hello"), 0o600))

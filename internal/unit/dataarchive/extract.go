@@ -7,7 +7,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +38,12 @@ func Extract(ctx context.Context, from io.Reader, target Target) (Summary, error
 	}
 	e.Owner = t.origin.Owner
 	return e.Summary, t.finish()
+}
+
+// IsExport reports whether a stream begins as an uncompressed export does.
+func IsExport(from io.Reader) bool {
+	h, err := tar.NewReader(from).Next()
+	return err == nil && strings.HasPrefix(h.PAXRecords[commentKey], commentPrefix)
 }
 
 type extraction struct {
@@ -147,8 +152,8 @@ func newInput(from io.Reader) (*input, error) {
 	buffered := bufio.NewReaderSize(from, readAhead)
 	magic, err := buffered.Peek(3)
 	if err == nil && bytes.Equal(magic, []byte{0x1f, 0x8b, 8}) {
-		var unzipped *gzip.Reader
-		unzipped, err = gzip.NewReader(buffered)
+		var unzipped *paddedGzip
+		unzipped, err = newPaddedGzip(buffered)
 		buffered = bufio.NewReaderSize(unzipped, readAhead)
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
