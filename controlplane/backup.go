@@ -45,7 +45,7 @@ type BackupSchedule struct {
 	// backup, and does not count.
 	Keep int
 
-	// Passphrase encrypts the backups; see BackupOptions.
+	// Passphrase encrypts the backups; see BackupOptions. A Storage other than BackupDir requires it, or Unencrypted.
 	Passphrase string
 
 	// Storage receives the backups instead of Dir. All members must use the same one, because only the leader takes scheduled backups.
@@ -72,6 +72,12 @@ type BackupSchedule struct {
 	// IgnoreNewerBackups lets RestoreIfEmpty start with the data in DataDir although the cluster has since run elsewhere. The writes that
 	// were made there are missing. Unset it afterwards.
 	IgnoreNewerBackups bool
+
+	// Unencrypted lets a Storage work without a Passphrase, so whoever can read it has every Secret and the key of the CA.
+	//
+	// With a Passphrase, new backups are encrypted all the same, and Unencrypted only lets RestoreIfEmpty accept one that is not, which
+	// anyone with access to the storage could have written. Unset it afterwards.
+	Unencrypted bool
 }
 
 // Backup writes a consistent backup with every write that was acknowledged before the call. It holds all that [Restore] needs on a new

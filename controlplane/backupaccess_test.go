@@ -14,7 +14,7 @@ import (
 func TestRevocationsAndRotationsAreBackedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, storage := t.Context(), newFaultyStorage(t)
-		cfg := controlplane.Config{DataDir: t.TempDir(), Backups: controlplane.BackupSchedule{Storage: storage, Keep: 1}}
+		cfg := controlplane.Config{DataDir: t.TempDir(), Backups: controlplane.BackupSchedule{Storage: storage, Unencrypted: true, Keep: 1}}
 		run := func(f func(*controlplane.ControlPlane)) {
 			cfg.Listener = memnet.Listen("first:6443")
 			during(t, cfg, f)

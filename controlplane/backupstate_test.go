@@ -20,7 +20,7 @@ import (
 const nextLook = 65 * time.Second
 
 func onDisposableDisk(t *testing.T, storage controlplane.BackupStorage) controlplane.Config {
-	backups := controlplane.BackupSchedule{Storage: storage, Keep: 2, RestoreIfEmpty: true, FirstStart: true}
+	backups := controlplane.BackupSchedule{Storage: storage, Unencrypted: true, Keep: 2, RestoreIfEmpty: true, FirstStart: true}
 	return controlplane.Config{DataDir: t.TempDir(), Backups: backups}
 }
 
@@ -145,7 +145,7 @@ func TestLastBackupDoesNotWaitForAStranger(t *testing.T) {
 		storage := &unreliableStorage{BackupStorage: controlplane.BackupDir(t.TempDir())}
 		during(t, onDisposableDisk(t, storage), func(*controlplane.ControlPlane) {
 			time.Sleep(5 * time.Second)
-			addSecret(t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage}}, 0)
+			addSecret(t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage, Unencrypted: true}}, 0)
 			storage.stalls.Store(true)
 		})
 		require.Len(t, storedBackups(t, storage), 3)
@@ -157,7 +157,7 @@ func TestHealthPredictsTheNextRestore(t *testing.T) {
 		ctx, storage := t.Context(), newFaultyStorage(t)
 		cfg := onDisposableDisk(t, storage)
 		addSecret(t, cfg, 0)
-		addSecret(t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage}}, 0)
+		addSecret(t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage, Unencrypted: true}}, 0)
 		stranger := storedBackups(t, storage)[2]
 		during(t, cfg, func(cp *controlplane.ControlPlane) { // an unrelated cluster does not prevent the start
 			time.Sleep(nextLook)
@@ -176,10 +176,28 @@ func TestHealthPredictsTheNextRestore(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, cp.Health())
 		})
-		cfg.Backups.Passphrase = "new"
-		during(t, cfg, func(cp *controlplane.ControlPlane) {
-			time.Sleep(time.Second)
-			require.ErrorContains(t, cp.Health(), "not an encrypted backup")
+	})
+}
+
+func TestUnencryptedBackupsGetAPassphrase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		storage := newFaultyStorage(t)
+		withPassphrase := func(cfg controlplane.Config, unencrypted bool) controlplane.Config {
+			cfg.Backups.Passphrase, cfg.Backups.Unencrypted = "new", unencrypted
+			return cfg
+		}
+		addSecret(t, onDisposableDisk(t, storage), 0)
+		cp, err := controlplane.New(withPassphrase(onDisposableDisk(t, storage), false))
+		require.NoError(t, err)
+		require.ErrorContains(t, cp.Run(t.Context()), "--backup-unencrypted")
+		addSecret(t, withPassphrase(onDisposableDisk(t, storage), true), 1)
+
+		// A control plane that keeps its disk does not wait for the next scheduled backup.
+		kept := onDisposableDisk(t, newFaultyStorage(t))
+		addSecret(t, kept, 0)
+		during(t, withPassphrase(kept, false), func(cp *controlplane.ControlPlane) {
+			time.Sleep(5 * time.Second)
+			require.NoError(t, cp.Health())
 		})
 	})
 }
@@ -188,7 +206,7 @@ func TestEveryMemberReportsTheStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		storage, f := newFaultyStorage(t), newFleet(t)
 		f.adjust = func(_ string, cfg *controlplane.Config) {
-			cfg.Backups = controlplane.BackupSchedule{Storage: storage, Every: 10 * time.Second, Keep: 2}
+			cfg.Backups = controlplane.BackupSchedule{Storage: storage, Unencrypted: true, Every: 10 * time.Second, Keep: 2}
 		}
 		f.startThree()
 		for range 4 {

@@ -98,7 +98,7 @@ func TestBackupsSurviveFaultsOfTheStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		storage := newFaultyStorage(t)
 		require.NoError(t, storage.Put(t.Context(), "notes.txt", strings.NewReader("not a backup")))
-		cfg := controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage, Every: time.Hour, Keep: 1}}
+		cfg := controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage, Unencrypted: true, Every: time.Hour, Keep: 1}}
 		during(t, cfg, func(cp *controlplane.ControlPlane) {
 			first := storedBackups(t, storage)
 			require.Len(t, first, 1)
@@ -138,7 +138,7 @@ func TestRestoreIfEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		storage := newFaultyStorage(t)
 		onNewMachine := func() controlplane.Config {
-			backups := controlplane.BackupSchedule{Storage: storage, Keep: 1, RestoreIfEmpty: true}
+			backups := controlplane.BackupSchedule{Storage: storage, Unencrypted: true, Keep: 1, RestoreIfEmpty: true}
 			return controlplane.Config{DataDir: filepath.Join(t.TempDir(), "data"), Backups: backups}
 		}
 		requireSecrets := func(cp *controlplane.ControlPlane, want int) {
@@ -223,7 +223,8 @@ func TestRestoreIfEmpty(t *testing.T) {
 		withFile(original.Time.Add(-time.Hour), "0000000000000000", "descend from: 0000000000000000 (newest: keelson-")
 
 		var stranger controlplane.StoredBackup // newer than all the others
-		during(t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage}}, func(cp *controlplane.ControlPlane) {
+		backups := controlplane.BackupSchedule{Storage: storage, Unencrypted: true}
+		during(t, controlplane.Config{Backups: backups}, func(cp *controlplane.ControlPlane) {
 			stranger = saveSecret(cp, "x")
 		})
 		requireNoStart(cfg, "of the cluster "+stranger.Cluster)
@@ -252,6 +253,8 @@ func TestBackupStorageIsChecked(t *testing.T) {
 		cfg  controlplane.Config
 	}{
 		{"both set", controlplane.Config{Backups: controlplane.BackupSchedule{Dir: "b", Storage: controlplane.BackupDir("b")}}},
+		{"needs a Passphrase", controlplane.Config{Backups: controlplane.BackupSchedule{Storage: newFaultyStorage(t)}}},
+		{"both set", controlplane.Config{Backups: controlplane.BackupSchedule{Dir: "b", Passphrase: "p", Unencrypted: true}}},
 		{"or a Storage", controlplane.Config{DataDir: "d", Backups: controlplane.BackupSchedule{RestoreIfEmpty: true}}},
 		{"without RestoreIfEmpty", controlplane.Config{Backups: controlplane.BackupSchedule{Dir: "b", FirstStart: true}}},
 		{"without RestoreIfEmpty", controlplane.Config{Backups: controlplane.BackupSchedule{Dir: "b", IgnoreNewerBackups: true}}},
@@ -276,7 +279,7 @@ func TestOnlyTheLeaderUploads(t *testing.T) {
 		storage.bytePause = 5 * time.Second // long enough for every member to find a backup due
 		f := newFleet(t)
 		f.adjust = func(_ string, cfg *controlplane.Config) {
-			cfg.Backups = controlplane.BackupSchedule{Storage: storage, Every: time.Minute}
+			cfg.Backups = controlplane.BackupSchedule{Storage: storage, Unencrypted: true, Every: time.Minute}
 		}
 		f.startThree()
 		time.Sleep(50 * time.Second)

@@ -25,6 +25,7 @@ type BackupSchedule struct {
 	FirstStart     bool
 
 	IgnoreNewerBackups bool
+	Unencrypted        bool
 }
 
 // ErrNoBackupStorage is returned by the methods that need Config.Backups.
@@ -40,6 +41,8 @@ func (s BackupSchedule) storage() backup.Storage {
 
 func (c *Config) checkBackups() error {
 	s := c.Backups
+	_, isDir := s.storage().(backup.Dir)
+	isRemote := s.storage() != nil && !isDir
 	switch {
 	case s.storage() == nil && s != BackupSchedule{}:
 		return errors.New("keelson: Backups: Dir is empty: want the directory for the backups, or a Storage")
@@ -58,6 +61,11 @@ func (c *Config) checkBackups() error {
 	case s.RestoreIfEmpty && (c.Member != nil || c.Join.isSet()):
 		return errors.New("keelson: Backups: RestoreIfEmpty is for a single control plane, but Join or Member is set: " +
 			"a member that has lost its data gets it from the others, and would otherwise start a second cluster")
+	case isRemote && s.Passphrase == "" && !s.Unencrypted:
+		return errors.New("keelson: Backups: Storage needs a Passphrase, because a backup holds every Secret and the key of the CA: " +
+			"set one (--backup-passphrase-file), or set Unencrypted (--backup-unencrypted)")
+	case s.Unencrypted && s.Passphrase != "" && !s.RestoreIfEmpty:
+		return errors.New("keelson: Backups: Passphrase and Unencrypted (--backup-unencrypted) are both set: set only one of them")
 	}
 	return nil
 }
@@ -77,7 +85,13 @@ func (c *Core) restoreIfEmpty(ctx context.Context) error {
 		}
 	}
 	b, info, err := backup.RestoreNewest(ctx, s.storage(), c.Dir, c.cfg.Keys, backup.Options{Passphrase: s.Passphrase, Progress: progress})
+	if errors.Is(err, backup.ErrUnencrypted) && s.Unencrypted {
+		b, info, err = backup.RestoreNewest(ctx, s.storage(), c.Dir, c.cfg.Keys, backup.Options{Progress: progress})
+	}
 	switch {
+	case errors.Is(err, backup.ErrUnencrypted):
+		return fmt.Errorf("restore the newest backup into %s: %w: if you trust it, set Backups.Unencrypted (--backup-unencrypted) "+
+			"for one start", c.Dir, backup.ErrUnencrypted)
 	case errors.Is(err, backup.ErrNoBackup) && s.FirstStart:
 		c.log.Info("there is no backup: starting a new cluster")
 	case errors.Is(err, backup.ErrNoBackup):

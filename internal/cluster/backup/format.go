@@ -158,6 +158,9 @@ func read(
 	return info, nil
 }
 
+// ErrUnencrypted is returned for a backup that lacks the encryption that the reader expects.
+var ErrUnencrypted = errors.New("a passphrase was given, but this is not an encrypted backup, so anyone could have written it")
+
 // unwrap decrypts and decompresses a backup, and fills h. A bare snapshot, as earlier releases documented for backups, is passed through.
 func unwrap(r *bufio.Reader, passphrase string, h *header) (snapshot io.Reader, info Info, err error) {
 	if _, err := r.Peek(1); err != nil {
@@ -179,9 +182,9 @@ func unwrap(r *bufio.Reader, passphrase string, h *header) (snapshot io.Reader, 
 		}
 		r = bufio.NewReader(decrypted)
 	case passphrase != "":
-		return nil, info, errors.New("a passphrase was given, but this is not an encrypted backup, so anyone could have written it: " +
-			"if you trust it, use 'backup restore' or 'backup verify' with no passphrase in the flags or the environment; " +
-			"a server can then start on the restored directory with its passphrase, and without --restore")
+		return nil, info, fmt.Errorf("%w: "+
+			"if you trust it, use 'backup restore' or 'backup verify' with no passphrase in the flags or the environment; "+
+			"a server can then start on the restored directory with its passphrase, and without --restore", ErrUnencrypted)
 	case !startsWith(r, gzipMagic):
 		return r, info, nil
 	}

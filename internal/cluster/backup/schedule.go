@@ -34,6 +34,8 @@ type Schedule struct {
 	Saved       func(Stored)                 // after each backup
 	Report      func(context.Context, State) // after each inspection of the storage
 
+	superseded bool // only Run uses it
+
 	mu                             sync.Mutex
 	upload, deletion, verification attempt
 }
@@ -68,12 +70,25 @@ func (s *Schedule) step(ctx context.Context, inv *inventory) time.Duration {
 		s.prune(ctx, inv)
 		s.report(ctx, inv) // the download may take long
 		s.verify(ctx, last(inv.own()))
+		s.supersedeUnencrypted(ctx, inv)
 	}
 	s.report(ctx, inv)
 	if wait := untilDue(); wait > 0 || saved {
 		return wait
 	}
 	return pollEvery
+}
+
+// supersedeUnencrypted takes a backup if the newest is from before the passphrase was set, since a restore with it would reject that one.
+// It does so only once, because a storage that garbles every backup has the same symptom.
+func (s *Schedule) supersedeUnencrypted(ctx context.Context, inv *inventory) {
+	if s.superseded || !s.isUnencrypted(last(inv.own())) {
+		return
+	}
+	if b, err := s.take(ctx, inv); err == nil {
+		s.superseded = true
+		s.verify(ctx, b)
+	}
 }
 
 // Save takes a backup now, which counts as a scheduled one. A failure to delete older ones is only reported.

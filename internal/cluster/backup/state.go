@@ -113,3 +113,10 @@ func (s *Schedule) isUnusable(ctx context.Context, b Stored) bool {
 	defer s.mu.Unlock()
 	return s.verification.backup == b && s.verification.err != nil && !errors.As(s.verification.err, new(transferError))
 }
+
+// isUnencrypted reports whether verify has found that a backup lacks the encryption that the schedule has.
+func (s *Schedule) isUnencrypted(b Stored) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.verification.backup == b && errors.Is(s.verification.err, ErrUnencrypted)
+}

@@ -286,7 +286,7 @@ func (f *faultyStorage) Delete(ctx context.Context, name string) error {
 func (s *scene) withFaultyStorage(fault func(*faultyStorage) *atomic.Bool) func() {
 	storage := &faultyStorage{BackupStorage: controlplane.BackupDir(s.t.TempDir())}
 	fault(storage).Store(true)
-	s.fleet = agenttest.New(s.t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage, Keep: 1}})
+	s.fleet = agenttest.New(s.t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage, Unencrypted: true, Keep: 1}})
 	return func() {
 		fault(storage).Store(false)
 		s.saveBackup()
