@@ -22,14 +22,17 @@ type App struct {
 
 	// Config configures the control plane. Its values are the defaults of the server's flags, which are written into it, so an application
 	// can bind its own flags to it too. If it has a Logger, there are no flags for logging. Nil means the zero value.
+	//
+	// If DataDir is still empty after the server's PreRunE, it becomes NAME-data in the working directory, unless the user has passed
+	// --data-dir "".
 	Config *controlplane.Config
 
 	// Started is called once the control plane is ready. ctx is canceled when it stops, and an error stops it. Nil means none.
 	Started func(ctx context.Context, cp *controlplane.ControlPlane) error
 
 	// Agent configures the agent command, as Config does the server command. Config.Parts fills it in, as app.Parts.FillAgent does;
-	// otherwise it needs a Kind and an Object. The object's name defaults to the host name. Nil means no agent command, unless the parts
-	// have app.Agents.
+	// otherwise it needs a Kind and an Object. The object's name defaults to the one that it joined under, or else the host name. Nil
+	// means no agent command, unless the parts have app.Agents.
 	Agent *agent.Config
 
 	// RunAgent runs the agent after it has joined, for an application that runs other work alongside it. Nil means Agent.Run.
@@ -49,7 +52,7 @@ type App struct {
 	Dashboard dashboard.Config
 
 	// Kubeconfig is the file to which the server writes the administrator's kubeconfig, and in which the other commands look for it if
-	// KUBECONFIG is not set. Empty means the file kubeconfig in the data directory.
+	// KUBECONFIG is not set. Empty means the file kubeconfig in the data directory, which also stands in if this one is read-only.
 	Kubeconfig string
 
 	// EnvPrefix is the prefix of the environment variables that set flags, as in KEELSON_DATA_DIR. Empty means KEELSON.
@@ -57,9 +60,6 @@ type App struct {
 
 	// JSONLogs makes JSON the default of --log-format.
 	JSONLogs bool
-
-	// AlwaysPrintToken makes the server print a token for agents under systemd too, where the journal keeps it.
-	AlwaysPrintToken bool
 }
 
 // Commands are the commands of an application. Root contains all the others.
@@ -83,7 +83,7 @@ func New(app App) Commands {
 			Name: app.Name, Parts: cfg.Parts, Agent: app.Agent, RunAgent: app.RunAgent, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
 		},
 
-		Kubeconfig: app.Kubeconfig, AlwaysPrintToken: app.AlwaysPrintToken, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
+		Kubeconfig: app.Kubeconfig, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
 		Builtins: builtin.Essential, Gateway: app.Gateway, GatewayInServer: app.GatewayInServer,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,

@@ -16,7 +16,7 @@ func TestApplicationsDashboard(t *testing.T) {
 	serve := func(cfg dashboard.Config) *process {
 		app := farm()
 		app.Dashboard = cfg
-		return start(t, app, "", "server", "--listen", "127.0.0.1:0", "--dashboard", "127.0.0.1:0")
+		return start(t, app, "", "server", "--data-dir=", "--listen", "127.0.0.1:0", "--dashboard", "127.0.0.1:0")
 	}
 	url := serve(dashboard.Config{Title: "Render farm"}).await(t, `the dashboard is at (\S+)\n`)
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)

@@ -175,7 +175,7 @@ func TestWaitingMigrationNotifiesSystemd(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}}).Root
-	root.SetArgs([]string{"server", "--listen", "127.0.0.1:0"})
+	root.SetArgs([]string{"server", "--data-dir=", "--listen", "127.0.0.1:0"})
 	root.SetErr(t.Output())
 	ctx, stop := context.WithCancel(t.Context())
 	stopped := make(chan error, 1)
@@ -195,7 +195,7 @@ func TestMountedServerNotifiesSystemd(t *testing.T) {
 	}})
 	root := &cobra.Command{Use: "shop"}
 	root.AddCommand(commands.Root)
-	root.SetArgs([]string{"cluster", "server", "--listen", "127.0.0.1:0"})
+	root.SetArgs([]string{"cluster", "server", "--data-dir=", "--listen", "127.0.0.1:0"})
 	root.SetErr(t.Output())
 	ctx, stop := context.WithCancel(t.Context())
 	stopped := make(chan error, 1)

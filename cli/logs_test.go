@@ -28,7 +28,7 @@ func TestLogsOfASet(t *testing.T) {
 		<-ctx.Done()
 		return nil
 	}
-	join := "agent --name a --data-dir " + t.TempDir() + strings.TrimPrefix(s.stdout.String(), "agents join with:")
+	join := "agent --name a --data-dir " + t.TempDir() + " " + admin.do("token create agent")
 	startAgent := func() *process {
 		app := withPools()
 		app.Agent.Runners = []agent.AnyRunner{agent.Runner[*task]{Kind: tasks, Run: work}}

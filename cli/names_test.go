@@ -28,6 +28,7 @@ var (
 	ownedFlags = []struct{ command, name, shorthand string }{ // those of the root are persistent
 		{"server", "runtime", ""},
 		{"server", "ignore-newer-backups", ""},
+		{"server", "backup-unencrypted", ""},
 		{"server", "timeout", ""},
 		{"", "timeout", ""},
 		{"", "version", ""},
@@ -195,7 +196,8 @@ func TestApplicationOwnsStatusFields(t *testing.T) {
 		}
 	}
 	admin := user{t, write(t, "")}
-	start(t, app(), "", "server", "--listen", "127.0.0.1:0", "--kubeconfig", admin.kubeconfig).await(t, "kubectl --kubeconfig")
+	server := start(t, app(), "", "server", "--data-dir=", "--listen", "127.0.0.1:0", "--kubeconfig", admin.kubeconfig)
+	server.await(t, "kubectl --kubeconfig")
 	start(t, app(), "", strings.Fields("agent --name box --data-dir "+t.TempDir()+" "+admin.do("token create agent"))...)
 	admin.pipe(fmt.Sprintf(aTask, "a", 1), "apply").succeeds(t)
 	admin.do("wait task/a --for=jsonpath={.status.phase}=Succeeded --timeout %s", patience)

@@ -35,9 +35,7 @@ func grant(admin user, name, rule string) {
 func TestUnits(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, t.TempDir(), "")
-	flags, found := strings.CutPrefix(s.stdout.String(), "agents join with: ")
-	require.True(t, found)
-	run(t, "agent --name a --data-dir "+t.TempDir()+" "+flags)
+	run(t, "agent --name a --data-dir "+t.TempDir()+" "+s.do("token create agent"))
 	s.apply(fmt.Sprintf(aTask+"\n---\n"+aTask, "small", 1, "large", 3))
 
 	s.until("logs small", "one\ntwo\nthree\n")

@@ -113,9 +113,9 @@ func (r ranch) newUser(name, role string) ranch {
 // startRanch starts a server and an agent, and returns the administrator.
 func startRanch(t *testing.T) ranch {
 	admin := ranch{t: t, kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), proceed: make(chan struct{})}
-	s := admin.run("server --listen 127.0.0.1:0")
+	s := admin.run("server --data-dir= --listen 127.0.0.1:0")
 	s.await(t, `get boxes\n`)
-	join := "agent --name meadow --data-dir " + t.TempDir() + strings.TrimPrefix(s.stdout.String(), "agents join with:")
+	join := "agent --name meadow --data-dir " + t.TempDir() + " " + admin.run("token create agent").succeeds(t)
 	start(t, admin.app(), "", strings.Fields(join)...)
 	admin.run("wait box/meadow --for=create --for=condition=Ready --timeout=-1s").succeeds(t)
 	return admin

@@ -24,16 +24,15 @@ type App struct {
 	// Node holds the defaults of the node command, whose flags are written into it. Nil means no node command.
 	Node *keelson.JoinConfig
 
-	Agent            *agent.Config
-	RunAgent         func(ctx context.Context, a *agent.Agent) error
-	Gateway          *gateway.ServerConfig
-	GatewayInServer  bool
-	BackupStorages   map[string]func(ctx context.Context, url string) (keelson.BackupStorage, error)
-	Dashboard        dashboard.Config
-	Kubeconfig       string
-	EnvPrefix        string
-	JSONLogs         bool
-	AlwaysPrintToken bool
+	Agent           *agent.Config
+	RunAgent        func(ctx context.Context, a *agent.Agent) error
+	Gateway         *gateway.ServerConfig
+	GatewayInServer bool
+	BackupStorages  map[string]func(ctx context.Context, url string) (keelson.BackupStorage, error)
+	Dashboard       dashboard.Config
+	Kubeconfig      string
+	EnvPrefix       string
+	JSONLogs        bool
 }
 
 // Commands extends [cli.Commands] with the node command.
@@ -64,7 +63,7 @@ func (app App) program() *command.Program {
 		},
 
 		Kubeconfig: app.Kubeconfig, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
-		AlwaysPrintToken: app.AlwaysPrintToken, Builtins: builtin.Kinds, Gateway: app.Gateway, GatewayInServer: app.GatewayInServer,
+		Builtins: builtin.Kinds, Gateway: app.Gateway, GatewayInServer: app.GatewayInServer,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,

@@ -42,7 +42,7 @@ func (n *node) command(app *cmdline.App) *cobra.Command {
 		Short: "Join this machine to a cluster, and run its pods",
 		Long: `Join this machine to a cluster, and run its pods: as processes, or as containers with --runtime.
 A restart with the same --data-dir needs neither --join, --ca-hash nor a token. Pods keep running when the command exits.`,
-		Example: fmt.Sprintf(`  # The flags come from "token create node".
+		Example: fmt.Sprintf(`  # Keep the token from "token create node" in a file, or in KEELSON_TOKEN.
   %[1]s --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token
 
   # Run containers, with a pod network and Services. This needs root.

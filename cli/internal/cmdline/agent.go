@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 )
 
 // AgentCommand returns the agent command of every binary. The Config's current values become the defaults of its flags, and its Runners
@@ -28,14 +30,14 @@ func (app *App) AgentCommand() *cobra.Command {
 A second signal, or closing the terminal, stops the work within its grace period. A third kills it and exits.
 A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`,
 		Example: app.Example(
-			`# The server prints these flags, and so does "token create agent".`,
+			`# The file has the output of "token create agent", or only its token.`,
 			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return app.runAgent(cmd, metricsAddress) },
 	}
 	f := cmd.Flags()
 	JoinFlags(f, &cfg.Servers, &cfg.CAHash, &cfg.Token)
 	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "`directory` for the agent's certificates and state")
-	name := f.String("name", "", "this machine's name; empty means the host name")
+	name := f.String("name", "", "this machine's name; empty means the one that it joined under, or else the host name")
 	extra := f.StringToString("labels", nil, "`labels` for the first registration, such as zone=a,disk=ssd")
 	f.BoolVar(&cfg.Ephemeral, "ephemeral", cfg.Ephemeral, "leave the cluster when stopped")
 	LaterFlags(cmd, func(f *pflag.FlagSet) {
@@ -76,16 +78,14 @@ func completeAgent(cfg *agent.Config, name string, extra map[string]string) erro
 	if err := CompleteJoin(agentPKI(cfg), &cfg.Servers, &cfg.CAHash); err != nil {
 		return err
 	}
-	if name == "" && cfg.Object.GetName() == "" {
+	if name = cmp.Or(name, cfg.Object.GetName(), nodebootstrap.SavedName(agentPKI(cfg))); name == "" {
 		host, err := os.Hostname()
 		if err != nil {
 			return fmt.Errorf("--name: %w", err)
 		}
 		name = strings.ToLower(host)
 	}
-	if name != "" {
-		cfg.Object.SetName(name)
-	}
+	cfg.Object.SetName(name)
 	if len(extra) > 0 {
 		cfg.Object.SetLabels(labels.Merge(cfg.Object.GetLabels(), extra))
 	}

@@ -141,20 +141,6 @@ func (s *secretFile) Set(path string) error {
 	return nil
 }
 
-// UnderSystemd reports whether the command's output may reach the journal. Shells and CI jobs inherit JOURNAL_STREAM from the services
-// that start them, so it counts only if standard output is a socket, as the journal's is.
-func UnderSystemd(cmd *cobra.Command) bool {
-	if os.Getenv("NOTIFY_SOCKET") != "" {
-		return true
-	}
-	out, isFile := cmd.OutOrStdout().(*os.File)
-	if !isFile || os.Getenv("JOURNAL_STREAM") == "" {
-		return false
-	}
-	info, err := out.Stat()
-	return err == nil && info.Mode()&os.ModeSocket != 0
-}
-
 // NotifyReady tells systemd that a service of Type=notify is ready and, when ctx is canceled, that it is stopping. See sd_notify(3).
 func NotifyReady(ctx context.Context, log *zap.Logger) (release func()) {
 	notifySystemd("READY=1", log)

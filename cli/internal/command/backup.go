@@ -89,7 +89,7 @@ func (r *remote) downloadBackup(ctx context.Context, path, passphrase string) er
 	if path == "-" {
 		return download(out)
 	}
-	if err := files.ReplacePathFrom(path, 0o600, download); err != nil {
+	if err := files.UpdatePathFrom(path, download); err != nil {
 		return err
 	}
 	return printResult(r.cmd, saved, func(w io.Writer) { fmt.Fprintf(w, "saved %s (%s)\n", path, formatBytes(saved.Bytes)) })

@@ -45,7 +45,7 @@ func (p *Program) kubeconfigCreate() *cobra.Command {
 	f := cmd.Flags()
 	f.StringSliceVar(&request.Groups, "group", nil, "the user's `groups`")
 	f.DurationVar(&request.TTL.Duration, "ttl", 0, "how long the certificate is valid; 0 means the server's --certificate-lifetime")
-	file := f.String("file", "", "`file` to write with mode 0600, instead of standard output")
+	file := f.String("file", "", "`file` to create with mode 0600, or this user's kubeconfig to renew, instead of standard output")
 	var namespace string
 	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) {
 		f.StringVarP(&namespace, "namespace", "n", "", "default `namespace` of the user's commands")

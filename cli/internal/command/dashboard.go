@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/dashboard"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 const dashboardUser = "keelson:dashboard"
@@ -59,7 +60,13 @@ func (s *server) serveDashboard(plane Plane, token string) (stop func(), err err
 	if err != nil {
 		return nil, err
 	}
-	file, err := os.CreateTemp("", "keelson-dashboard-token-") // not printed, since the output may go to a log
+	const pattern = "keelson-dashboard-token-"
+	file, err := os.CreateTemp("", pattern)                // not printed, since the output may go to a log
+	if dir := *s.Config.DataDir; err != nil && dir != "" { // a container may have no other place to write
+		if err = files.MkdirAll(dir, 0o700); err == nil {
+			file, err = os.CreateTemp(dir, pattern)
+		}
+	}
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/unit/dataarchive"
 	"github.com/keelson-dev/keelson/internal/unit/datacopy"
 )
 
@@ -37,7 +38,7 @@ The unit must not be running, and does not start or wake until the export has en
 		export := controlplane.DataExport{
 			Kind: unit.Kind, Namespace: unit.Namespace, Name: unit.Name, ID: id, Stop: *stop, Progress: r.dataProgress("exporting", nil),
 		}
-		return r.writeArchive(args[0], args[1], func(w io.Writer) error { return pool.ExportData(ctx, r.client, w, export) })
+		return r.writeArchive(ctx, args[0], args[1], func(w io.Writer) error { return pool.ExportData(ctx, r.client, w, export) })
 	})
 }
 
@@ -60,20 +61,35 @@ func (r *remote) findData(ctx context.Context, kinds []*kind.Kind, arg string,
 }
 
 // writeArchive replaces a file only with a whole archive.
-func (r *remote) writeArchive(source, path string, export func(io.Writer) error) error {
+func (r *remote) writeArchive(ctx context.Context, source, path string, export func(io.Writer) error) error {
 	if path == "-" {
 		if isTerminalFile(r.cmd.OutOrStdout()) {
 			return usagef("standard output is a terminal: redirect it, or name a file")
 		}
 		return export(r.cmd.OutOrStdout())
 	}
-	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
+	switch info, err := os.Stat(path); {
+	case err != nil:
+	case !info.Mode().IsRegular():
 		return usagef("%s is not a regular file: name one, or redirect the output of the FILE -", path)
+	case info.Size() > 0 && !isExport(path):
+		if err := r.confirm(ctx, path+" is not an earlier export, and will be replaced."); err != nil {
+			return err
+		}
 	}
-	if err := files.ReplacePathFrom(path, 0o600, export); err != nil {
+	if err := files.UpdatePathFrom(path, export); err != nil {
 		return err
 	}
 	return r.done("exported %s to %s", source, path)
+}
+
+func isExport(path string) bool {
+	file, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	return dataarchive.IsExport(file)
 }
 
 func (p *Program) dataImport() *cobra.Command {

@@ -44,12 +44,11 @@ func (r *remote) discover(ctx context.Context) (all resources, _ error) {
 }
 
 // checkCluster rejects a cluster that the caller has not named and that serves none of the application's kinds. The default kubeconfig
-// may be that of any Kubernetes cluster, in which a name such as jobs means something else.
+// may be that of another application, in which a name such as jobs means something else.
 func (r *remote) checkCluster(served resources) error {
 	own := slices.DeleteFunc(slices.Clone(*r.Config.Kinds), func(k *kind.Kind) bool { return k == nil })
 	isOwn := func(res apiResource) bool { return slices.ContainsFunc(own, res.Is) }
-	named := func() bool { return flagValue(r.cmd, "kubeconfig") != "" || flagValue(r.cmd, "server") != "" }
-	if len(own) == 0 || named() || slices.ContainsFunc(served, isOwn) {
+	if len(own) == 0 || r.namesCluster() || slices.ContainsFunc(served, isOwn) {
 		return nil
 	}
 	return fmt.Errorf("%s does not serve %s, so it is probably another cluster; it is from the first of %s: pass --kubeconfig",

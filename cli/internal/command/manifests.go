@@ -23,6 +23,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
+var (
+	errNoKind        = errors.New("want an object with apiVersion and kind")
+	errKustomization = errors.New(`this is a file for kustomize, not an object: pipe the output of "kubectl kustomize DIRECTORY" into -f -`)
+)
+
+// kustomizationFiles are the names under which kustomize needs no apiVersion and kind.
+var kustomizationFiles = []string{"kustomization.yaml", "kustomization.yml", "Kustomization"}
+
 // fileFlags name manifests.
 type fileFlags struct {
 	paths     []string
@@ -161,6 +169,9 @@ func readStream(ctx context.Context, file string, in io.Reader) (all []manifest,
 	for _, document := range documents {
 		m := manifest{file: file, document: &document}
 		objects, err := decodeDocument(&document)
+		if errors.Is(err, errNoKind) && slices.Contains(kustomizationFiles, filepath.Base(file)) {
+			err = errKustomization
+		}
 		for _, m.object = range objects {
 			all = append(all, m)
 		}
@@ -211,7 +222,10 @@ func decodeDocument(document *yamlfile.Document) (objects []*object, failed erro
 // the wrong type as absent.
 func prepareObject(obj *object) error {
 	if obj.GetAPIVersion() == "" || obj.GetKind() == "" {
-		return errors.New("want an object with apiVersion and kind")
+		return errNoKind
+	}
+	if obj.GroupVersionKind().Group == "kustomize.config.k8s.io" {
+		return errKustomization
 	}
 	if obj.GroupVersionKind().Empty() {
 		return fmt.Errorf("apiVersion %q: want GROUP/VERSION, or v1", obj.GetAPIVersion())

@@ -29,9 +29,8 @@ import (
 type Program struct {
 	cmdline.App
 
-	Kubeconfig       string
-	AlwaysPrintToken bool
-	Pods             bool // the control plane is a keelson.Cluster
+	Kubeconfig string
+	Pods       bool // the control plane is a keelson.Cluster
 
 	Builtins func() []*kind.Kind // the control plane's built-in kinds
 

@@ -22,7 +22,6 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -67,7 +66,14 @@ func (p *Program) connected(cmd *cobra.Command, run func(ctx context.Context, r 
 			return err
 		}
 		defer r.client.Close()
-		err := cmdline.EscapeError(run(ctx, r, args))
+		var err error
+		if cmd != p.commands.Gateway { // it waits out an outage, and reads only the application's own kinds
+			err = r.checkServer(ctx)
+		}
+		if err == nil {
+			err = run(ctx, r, args)
+		}
+		err = cmdline.EscapeError(err)
 		if apierrors.IsUnauthorized(err) {
 			return fmt.Errorf("%w: %s does not accept the credentials, which may be expired or revoked", err, r.config.Server)
 		}
@@ -167,40 +173,6 @@ func arguments(least, most int) cobra.PositionalArgs {
 	}
 }
 
-func (p *Program) kubeconfigHelp() string {
-	return strings.Join(append([]string{"$KUBECONFIG"}, p.ownKubeconfigs()...), ", ") + ", ~/.kube/config or the pod's ServiceAccount"
-}
-
-// ownKubeconfigs returns where a server on this machine writes its kubeconfig, as far as the program and the environment tell.
-func (p *Program) ownKubeconfigs() []string {
-	if path := cmp.Or(cmdline.PathVariable(p.Variable("kubeconfig")), p.Kubeconfig); path != "" {
-		return []string{path}
-	}
-	if dir := cmp.Or(cmdline.PathVariable(p.Variable("data-dir")), *p.Config.DataDir); dir != "" {
-		return []string{filepath.Join(dir, "kubeconfig")}
-	}
-	return nil
-}
-
-// findKubeconfig returns "" if there is none.
-func (p *Program) findKubeconfig() (string, error) {
-	if listed := filepath.SplitList(cmdline.PathVariable("KUBECONFIG")); len(listed) > 1 {
-		return "", errors.New("KUBECONFIG lists several files, which are not merged: choose one with --kubeconfig")
-	} else if len(listed) == 1 {
-		return listed[0], nil
-	}
-	candidates := p.ownKubeconfigs()
-	if home, err := os.UserHomeDir(); err == nil {
-		candidates = append(candidates, filepath.Join(home, ".kube", "config"))
-	}
-	for _, path := range candidates {
-		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) { // an unreadable kubeconfig must not fall back to another cluster's
-			return path, nil
-		}
-	}
-	return "", nil
-}
-
 func (r *remote) connect(flags remoteFlags) (err error) {
 	path := flags.kubeconfig
 	flagsSuffice := flags.server != "" && flags.token != "" && flags.caFile != ""
@@ -248,26 +220,10 @@ func (r *remote) loadKubeconfig(path string) (err error) {
 	if r.config, err = https.LoadKubeconfig(path); err != nil {
 		return err
 	}
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	var file yamlfile.Value
-	if err := yamlfile.UnmarshalWithLists(data, &file, "clusters", "contexts", "users"); err != nil {
-		return err
-	}
-	var current string
-	var contexts []yamlfile.Value
-	if err := errors.Join(file.Field("current-context").Decode(&current), file.Field("contexts").Decode(&contexts)); err != nil {
-		return err
-	}
-	for _, c := range contexts {
-		var name string
-		if c.Field("name").Decode(&name) == nil && name == current {
-			return c.Field("context").Field("namespace").Decode(&r.namespace)
-		}
-	}
-	return nil
+	file, err := readKubeconfig(path)
+	_, current := file.currentContext()
+	r.namespace = textOf(current, "namespace")
+	return err
 }
 
 func (r *remote) loadServiceAccount() error {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -52,7 +51,7 @@ func (p *Program) serverCommand() *cobra.Command {
 		Example: p.example(
 			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --hosts api.example.com --backup-dir /mnt/backups",
 			"",
-			`# Add a member, with the flags from "token create member".`,
+			`# Add a member, with the output of "token create member" in a file.`,
 			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := cmdline.WithSignals(cmd.Context())
@@ -68,7 +67,15 @@ func (p *Program) serverCommand() *cobra.Command {
 
 func (s *server) run(ctx context.Context) (err error) {
 	debug.SetMemoryLimit(controlplane.SoftMemoryLimit())
+	// Only now, since the application's PreRunE may have its own default.
+	usesDefaultDir := *s.Config.DataDir == "" && !s.cmd.Flags().Changed("data-dir")
+	if usesDefaultDir {
+		*s.Config.DataDir = s.defaultDataDir()
+	}
 	if s.backupURL != "" {
+		if err := s.checkBackupEncryption(); err != nil {
+			return err
+		}
 		if s.Config.Backups.Storage, err = s.openStorage(ctx, s.backupURL); err != nil {
 			return fmt.Errorf("--backup-url: %w", err)
 		}
@@ -92,10 +99,11 @@ func (s *server) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if *s.Config.DataDir == "" {
-		fmt.Fprintf(s.cmd.ErrOrStderr(),
-			"Warning: the cluster is IN MEMORY, and is lost when the server stops; to keep it, set --data-dir or %s\n",
-			s.Variable("data-dir"))
+	if usesDefaultDir {
+		if err := files.MkdirAll(*s.Config.DataDir, 0o700); err != nil {
+			return fmt.Errorf(`%w: set --data-dir or %s to a directory for the cluster's data, or pass --data-dir "" to keep it in memory`,
+				err, s.Variable("data-dir"))
+		}
 	}
 	if s.restore != "" {
 		info, err := s.restoreBackup(ctx, s.cmd, s.restore, s.passphrase)
@@ -125,6 +133,20 @@ func (s *server) run(ctx context.Context) (err error) {
 	cancel()
 	running.Wait()
 	return errors.Join(runErr, err)
+}
+
+// defaultDataDir is relative to the working directory. The name of a mounted command has several words.
+func (p *Program) defaultDataDir() string { return strings.Join(strings.Fields(p.Name), "-") + "-data" }
+
+// checkBackupEncryption rejects a --backup-url that would get Secrets in clear, before its storage is contacted.
+func (s *server) checkBackupEncryption() error {
+	scheme, _, _ := strings.Cut(s.backupURL, "://")
+	isRemote := scheme != "file" && s.BackupStorages[scheme] != nil
+	if b := s.Config.Backups; isRemote && b.Passphrase == "" && !b.Unencrypted {
+		return usagef("--backup-url needs a passphrase, because a backup holds every Secret and the key of the CA: "+
+			"set --backup-passphrase-file or %s, or pass --backup-unencrypted", s.Variable("backup-passphrase"))
+	}
+	return nil
 }
 
 func (s *server) openAuditLog() (*os.File, error) {
@@ -163,8 +185,13 @@ func (s *server) accompany(ctx context.Context, plane Plane) error {
 	}
 	log := *s.Config.Logger
 	file := &kubeconfigFile{path: s.kubeconfigPath(), plane: plane}
+	err := file.update(ctx)
+	if dir := *s.Config.DataDir; files.Unwritable(err) && dir != "" && !s.cmd.Flags().Changed("kubeconfig") {
+		file.path = kubeconfigIn(dir) // App.Kubeconfig is in the working directory, which a container may have read-only
+		err = file.update(ctx)
+	}
 	// The API stays up if the file was not asked for, or if the disk is full, which the API can be used to fix.
-	if err := file.update(ctx); err != nil && s.kubeconfig != "" && !errors.Is(err, syscall.ENOSPC) {
+	if err != nil && s.kubeconfig != "" && !errors.Is(err, syscall.ENOSPC) {
 		return fmt.Errorf("--kubeconfig: %w", err)
 	}
 
@@ -199,11 +226,10 @@ func (s *server) kubeconfigPath() string {
 	if s.kubeconfig != "" || s.cmd.Flags().Changed("kubeconfig") || *s.Config.DataDir == "" {
 		return s.kubeconfig
 	}
-	return filepath.Join(*s.Config.DataDir, "kubeconfig")
+	return kubeconfigIn(*s.Config.DataDir)
 }
 
-// notes returns the stream to which the server prints usage hints. Without pods, standard output has only the lines with join flags, which
-// scripts read by position.
+// notes returns the stream to which the server prints usage hints. Without pods, standard output has only the lines about joining.
 func (s *server) notes() io.Writer {
 	if s.Pods {
 		return s.cmd.OutOrStdout()
@@ -220,6 +246,7 @@ func (s *server) announce(ctx context.Context, plane Plane, kubeconfig *kubeconf
 		resource = agents[0].Kind.Plural
 	}
 	fmt.Fprintf(notes, "the API is at %s\n", plane.URL())
+	fmt.Fprintf(notes, "the data is in %s\n", cmp.Or(*s.Config.DataDir, "memory, and is lost when the server stops"))
 	if err := s.inviteAgents(ctx, plane); err != nil && ctx.Err() == nil {
 		(*s.Config.Logger).Error("cannot create a token for agents", zap.Error(err))
 	}
@@ -234,13 +261,14 @@ func (s *server) announce(ctx context.Context, plane Plane, kubeconfig *kubeconf
 	return nil
 }
 
-// inviteAgents prints the flags with which the program's agent can join for an hour, unless the journal would keep the token.
+// inviteAgents prints how the program's agent joins. Only a terminal gets a token, since any other output may be kept in a log.
 func (s *server) inviteAgents(ctx context.Context, plane Plane) error {
 	if s.Agent == nil {
 		return nil
 	}
-	if cmdline.UnderSystemd(s.cmd) && !s.AlwaysPrintToken {
-		fmt.Fprintf(s.cmd.OutOrStdout(), "%ss join with the flags from \"%s token create agent\"\n", s.commands.Agent.Name(), s.Name)
+	out, agent, variable := s.cmd.OutOrStdout(), s.commands.Agent, s.Variable("token")
+	if !isTerminalFile(out) {
+		fmt.Fprintf(out, "%ss join with the output of \"%s token create agent\" in %s\n", agent.Name(), s.Name, variable)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a webhook may not respond
@@ -251,7 +279,8 @@ func (s *server) inviteAgents(ctx context.Context, plane Plane) error {
 	if err := cmp.Or(serversErr, hashErr, tokenErr); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.cmd.OutOrStdout(), "%ss join with: %s\n", s.commands.Agent.Name(), joinFlagsLine(servers, hash, token))
+	fmt.Fprintf(out, "%ss join with: %s=%s %s --join %s --ca-hash %s\n",
+		agent.Name(), variable, token, agent.CommandPath(), strings.Join(servers, ","), hash)
 	return nil
 }
 

@@ -18,7 +18,8 @@ import (
 
 func (s *server) defineFlags() {
 	f, cfg := s.cmd.Flags(), s.Config
-	f.StringVar(cfg.DataDir, "data-dir", *cfg.DataDir, "`directory` for the cluster's state; empty means in memory")
+	f.StringVar(cfg.DataDir, "data-dir", *cfg.DataDir, "`directory` for the cluster's state; --data-dir \"\" keeps it in memory")
+	f.Lookup("data-dir").DefValue = cmp.Or(*cfg.DataDir, s.defaultDataDir())
 	if *cfg.Listener == nil {
 		f.StringVar(cfg.Listen, "listen", cmp.Or(*cfg.Listen, "127.0.0.1:6443"), "`address` of the HTTPS API, with port 0 for a free one")
 	}
@@ -82,6 +83,11 @@ func (s *server) defineBackupFlags(f *pflag.FlagSet) {
 		f.BoolVar(&b.IgnoreNewerBackups, "ignore-newer-backups", b.IgnoreNewerBackups,
 			"with --restore-if-empty, serve the data in --data-dir although the cluster has since run elsewhere")
 		cmdline.Needs(f, "ignore-newer-backups", "restore-if-empty")
+		f.BoolVar(&b.Unencrypted, "backup-unencrypted", b.Unencrypted,
+			"let --backup-url work without a passphrase; with one, let --restore-if-empty accept a backup that is not encrypted")
+		if b.Storage == nil {
+			cmdline.Needs(f, "backup-unencrypted", "backup-dir", "backup-url")
+		}
 	})
 }
 

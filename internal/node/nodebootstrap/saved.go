@@ -1,6 +1,7 @@
 package nodebootstrap
 
 import (
+	"crypto/tls"
 	"os"
 	"path/filepath"
 	"strings"
@@ -42,4 +43,15 @@ func Saved(dir string) (servers []string, caHash string) {
 		servers = id.savedServers()
 	}
 	return servers, caHash
+}
+
+// SavedName returns the name in a directory's client certificate, or "" if it has none that can be read.
+func SavedName(dir string) string {
+	file := filepath.Join(dir, "client.pem") // package certrotation writes it
+	cert, err := tls.LoadX509KeyPair(file, file)
+	if err != nil || cert.Leaf == nil {
+		return ""
+	}
+	user := cert.Leaf.Subject.CommonName
+	return user[strings.LastIndex(user, ":")+1:]
 }

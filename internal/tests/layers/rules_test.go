@@ -256,7 +256,7 @@ var rules = []rule{
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
-		"internal/unit/datacopy", "internal/storageversion",
+		"internal/unit/datacopy", "internal/unit/dataarchive", "internal/storageversion",
 		"internal/agentapi/gatewayapi",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{
