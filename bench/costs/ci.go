@@ -97,12 +97,14 @@ func (in *installation) start(ctx context.Context) error {
 		return err
 	}
 	in.server = server
-	line, _ := bufio.NewReader(out).ReadString('\n') // the next check covers an error
-	_, join, ok := strings.Cut(line, "join with:")
-	if !ok {
-		return fmt.Errorf("the server has printed %q, want the flags to join with", line)
+	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil { // it prints how runners join once it is ready
+		return fmt.Errorf("the server has not started: %w", err)
 	}
-	runner, err := in.command("runner", append(strings.Fields(join), "--name", "runner", "--cpus", "4")...)
+	join, err := exec.CommandContext(ctx, in.program, "token", "create", "agent", "--kubeconfig", kubeconfig).Output()
+	if err != nil {
+		return fmt.Errorf("token create: %w", err)
+	}
+	runner, err := in.command("runner", append(strings.Fields(string(join)), "--name", "runner", "--cpus", "4")...)
 	if err != nil {
 		return err
 	}

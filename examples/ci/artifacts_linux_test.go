@@ -30,7 +30,8 @@ func TestArtifacts(t *testing.T) {
 		return cmd
 	}
 	server := ci("server", "--listen", "127.0.0.1:0", "--artifacts", address)
-	runner := ci(append([]string{"runner", "--name", "r1"}, startServer(t, server)...)...)
+	join := startServer(t, server, ci("token", "create", "agent", "--kubeconfig", "kubeconfig"))
+	runner := ci(append([]string{"runner", "--name", "r1"}, join...)...)
 	t.Cleanup(func() { _ = server.Wait() })
 	require.NoError(t, runner.Start())
 	defer func() {

@@ -3,7 +3,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"time"
 
@@ -21,9 +20,9 @@ func main() {
 	server.DataDir, server.Self = "ci-server", &controlplane.Self{}
 	runner := agent.Config{DataDir: "ci-runner", DrainTimeout: time.Hour, Ephemeral: true} // on SIGTERM it finishes its jobs, and leaves
 	var artifactsAt string
-	started := func(ctx context.Context, cp *controlplane.ControlPlane) error {
+	started := func(ctx context.Context, _ *controlplane.ControlPlane) error {
 		files := artifacts{server.Self, filepath.Join(server.DataDir, "artifacts")}
-		return errors.Join(files.listen(ctx, artifactsAt), inviteServers(ctx, cp))
+		return files.listen(ctx, artifactsAt)
 	}
 	commands := cli.New(cli.App{Name: "ci", Config: &server, Started: started, Agent: &runner, Kubeconfig: "kubeconfig", JSONLogs: true})
 	commands.Server.Flags().StringVar(&artifactsAt, "artifacts", "", "serve the artifacts of jobs at this host:port, over plain HTTP")

@@ -48,7 +48,7 @@ func install(t *testing.T) *installation {
 			"--data-dir", filepath.Join(dir, "data"), "--kubeconfig", in.kubeconfigs[i],
 		}
 		in.servers = append(in.servers, attach(t, "private", ip).ci(t, append(args, forServers...)...))
-		in.forRunners = startServer(t, in.servers[i])
+		in.forRunners = startServer(t, in.servers[i], here().ci(t, "token", "create", "agent", "--kubeconfig", in.kubeconfigs[i]))
 		flags, err := here().ci(t, "token", "create", "member", "--kubeconfig", in.kubeconfigs[i]).Output()
 		require.NoError(t, err)
 		forServers = strings.Fields(string(flags))

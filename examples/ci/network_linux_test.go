@@ -116,13 +116,14 @@ func balance(t *testing.T, servers []string) {
 	}()
 }
 
-// startServer returns the flags that a server prints for runners.
-func startServer(t *testing.T, cmd *exec.Cmd) []string {
+// startServer waits until a server is ready, and returns the flags for runners that tokenCreate prints.
+func startServer(t *testing.T, cmd, tokenCreate *exec.Cmd) []string {
 	stdout, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
-	line, err := bufio.NewReader(stdout).ReadString('\n')
+	_, err = bufio.NewReader(stdout).ReadString('\n')
 	require.NoError(t, err)
-	_, flags, _ := strings.Cut(line, "join with:")
-	return strings.Fields(flags)
+	flags, err := tokenCreate.Output()
+	require.NoError(t, err)
+	return strings.Fields(string(flags))
 }

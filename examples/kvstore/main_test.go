@@ -206,6 +206,7 @@ func TestMigrateLog(t *testing.T) {
 
 // TestCluster goes through README.md: three members with TLS, one more, one less, a back-up.
 func TestMetrics(t *testing.T) {
+	t.Chdir(t.TempDir())
 	p := start(t, "--listen-client", "127.0.0.1:0")
 	url, _, _ := strings.Cut(p.says(t, "serving at "), "\n")
 	answer, err := http.Get(url + "/metrics")
@@ -218,6 +219,7 @@ func TestMetrics(t *testing.T) {
 	require.Contains(t, string(text), "go_goroutines")
 	http.DefaultClient.CloseIdleConnections()
 	p.finish(t)
+	require.DirExists(t, "kvstore-data")
 }
 
 // TestStoreStopsBeforeItServes starts a founder whose only peer already belongs to another cluster.
@@ -236,7 +238,7 @@ func TestLimitFlags(t *testing.T) {
 		"--quota-bytes 5000 --retain-revisions 100":                  rpctypes.ErrGRPCNoSpace,
 		"--quota-bytes 5000 --retain-revisions 100 --retain-bytes 1": nil,
 	} {
-		p := start(t, append(strings.Fields(flags), "--listen-client", "127.0.0.1:0")...)
+		p := start(t, append(strings.Fields(flags), "--listen-client", "127.0.0.1:0", "--data-dir", t.TempDir())...)
 		addr := p.says(t, "serving at http://")
 		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		require.NoError(t, err)

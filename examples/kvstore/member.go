@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,13 +34,8 @@ func serve(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	temporary := o.dataDir == ""
-	if temporary {
-		if o.dataDir, err = os.MkdirTemp("", "kvstore-"); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, os.RemoveAll(o.dataDir)) }()
-	}
+	firstTry := o.dataDir == ""
+	o.dataDir = cmp.Or(o.dataDir, "kvstore-data")
 	clients, err := listen(ctx, "--listen-client", o.listenClient)
 	if err != nil {
 		return err
@@ -77,10 +73,10 @@ func serve(ctx context.Context, args []string, out io.Writer) (err error) {
 	if o.name != "" {
 		who = "member " + o.name
 	}
-	fmt.Fprintf(out, "%s, files in %s%s\n", who, o.dataDir, map[bool]string{true: " (temporary: --data-dir keeps them)"}[temporary])
+	fmt.Fprintf(out, "%s, files in %s\n", who, o.dataDir)
 	if leader, err := waitForLeader(serving, s, o, out); err == nil {
 		fmt.Fprintf(out, "serving at %s%s\n", url, leader)
-		if temporary {
+		if firstTry {
 			fmt.Fprintf(out, "\n  etcdctl --endpoints=%[1]s put greeting hello\n  etcdctl --endpoints=%[1]s get greeting\n\nCtrl-C ends it\n", url)
 		}
 	}

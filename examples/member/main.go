@@ -37,7 +37,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.StringVar(&cfg.DataDir, "dir", "data", "data directory")
 	flags.StringVar(&cfg.Listen, "listen", "0.0.0.0:6443", "address of the Kubernetes API")
 	flags.StringVar(&cfg.Join.CAHash, "ca-hash", "", "hash of the cluster's CA")
-	flags.StringVar(&cfg.Join.Token, "token", "", "member token")
+	flags.Func("token-file", "file with a member token", func(path string) error {
+		token, err := os.ReadFile(path)
+		cfg.Join.Token = strings.TrimSpace(string(token))
+		return err
+	})
 	servers := flags.String("join", "", "URL of a control plane")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -57,7 +61,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		if err := errors.Join(adminErr, urlsErr, hashErr, tokenErr); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(out, "-join %s -ca-hash %s -token %s\n", urls[0], hash, token)
+		tokenFile := filepath.Join(cfg.DataDir, "token") // not printed, since it gives access to everything
+		if err := os.WriteFile(tokenFile, []byte(token), 0o600); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintf(out, "-join %s -ca-hash %s -token-file %s\n", urls[0], hash, tokenFile)
 		return errors.Join(err, admin.Write(filepath.Join(cfg.DataDir, "kubeconfig")))
 	})
 	return g.Wait()

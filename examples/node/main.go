@@ -1,7 +1,8 @@
 // Node joins this machine to a remote Keelson cluster as a node, and runs until it is interrupted:
 //
-//	go run ./examples/orchestrator --machines --listen 0.0.0.0:6443 --data-dir ./cluster   # prints the join command
-//	go run ./examples/node --join https://10.0.0.1:6443 --ca-hash sha256:... --token ...   # on each other machine
+//	go run ./examples/orchestrator --machines --listen 0.0.0.0:6443 --data-dir ./cluster
+//	go run ./examples/orchestrator token create node --kubeconfig ./cluster/kubeconfig >token
+//	go run ./examples/node --token-file ./token   # on each other machine
 //
 // Pods run as host processes, or as containers with --runtime unix:///run/containerd/containerd.sock. With --cni
 // /etc/cni/net.d, which requires root, pods get IP addresses that are reachable from all nodes. With --services,

@@ -66,31 +66,15 @@ func printInvitation(ctx context.Context, cluster *keelson.Cluster, dataDir, has
 	if u, err := url.Parse(servers[0]); err == nil && net.ParseIP(u.Hostname()).IsLoopback() {
 		fmt.Println("only this machine reaches --listen: give it an address that the others reach, such as 0.0.0.0:6443")
 	}
-	if underSystemd() {
-		fmt.Println(`other machines join with the flags from "orchestrator token create node"`)
-	} else {
-		token, err := cluster.JoinToken(ctx, 24*time.Hour)
-		if err != nil {
-			return err
-		}
-		fmt.Println("on other machines, within a day:")
-		fmt.Printf("  go run ./examples/node --join %s --ca-hash %s --token %s\n", strings.Join(servers, ","), hash, token)
-	}
+	fmt.Println(`other machines join with the output of "orchestrator token create node" in KEELSON_TOKEN`)
 	if dataDir == "" {
 		return nil
 	}
 	if err := writeJoinFlags(ctx, cluster, dataDir, hash); err != nil {
 		return err
 	}
-	fmt.Printf("to add a control plane, start this program there with --data-dir and the flags in %s\n", filepath.Join(dataDir, joinFlagsFile))
+	fmt.Printf("to add a control plane, start this program there with a copy of %s as --token-file\n", filepath.Join(dataDir, joinFlagsFile))
 	return nil
-}
-
-// underSystemd reports whether the output may reach the journal, which would keep a token. Shells can inherit JOURNAL_STREAM.
-func underSystemd() bool {
-	info, err := os.Stdout.Stat()
-	isSocket := err == nil && info.Mode()&os.ModeSocket != 0
-	return os.Getenv("NOTIFY_SOCKET") != "" || (os.Getenv("JOURNAL_STREAM") != "" && isSocket)
 }
 
 // writeJoinFlags brings the file up to date. Its token gives full control of the cluster, so it is not printed. The token is kept,

@@ -15,15 +15,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
-func TestInvitationKeepsTokensOutOfTheJournal(t *testing.T) {
+func TestInvitationKeepsTokensOutOfTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, err := keelson.New(keelson.Config{Listener: memnet.Listen("a:6443")})
 		require.NoError(t, err)
 		stopped := make(chan error, 1)
 		go func() { stopped <- cluster.Run(t.Context()) }()
 		t.Cleanup(func() { require.NoError(t, <-stopped) })
-		printed := func(notifySocket string) string {
-			t.Setenv("NOTIFY_SOCKET", notifySocket)
+		printed := func() string {
 			file, err := os.Create(filepath.Join(t.TempDir(), "output"))
 			require.NoError(t, err)
 			defer file.Close()
@@ -36,8 +35,7 @@ func TestInvitationKeepsTokensOutOfTheJournal(t *testing.T) {
 			require.NoError(t, err)
 			return string(text)
 		}
-		require.Contains(t, printed(""), "--token")
-		require.NotContains(t, printed("/run/systemd/notify"), "--token")
+		require.NotRegexp(t, `[a-z0-9]{6}\.[a-z0-9]{16}`, printed())
 	})
 }
 

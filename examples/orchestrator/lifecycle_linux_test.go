@@ -139,7 +139,7 @@ func TestInMemory(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	k := m.kubectl()
-	p := m.start()
+	p := m.start("--data-dir=")
 	k.pod("short", 1, "exec sleep 3600")
 	require.NoError(t, p.signal(syscall.SIGTERM))
 	require.Empty(t, m.processes())
@@ -147,7 +147,7 @@ func TestInMemory(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left)
 
-	m.start()
+	m.start("--data-dir=")
 	require.Equal(t, "No resources found in default namespace.\n", k.do("get", "pods"))
 }
 
@@ -171,7 +171,7 @@ func TestRefusals(t *testing.T) {
 		"data directory is a file":  {[]string{"--listen", "127.0.0.1:0", "--data-dir", file}, 1, "DataDir: mkdir " + file + ": not a directory"},
 		"no port":                   {[]string{"--listen", "127.0.0.1"}, 2, `--listen "127.0.0.1": want host:port`},
 		"too many nodes":            {[]string{"--nodes", "101"}, 2, "--nodes 101: want 0 to 100"},
-		"nothing to find pods by":   {[]string{"--keep-pods"}, 2, "--keep-pods needs --data-dir"},
+		"nothing to find pods by":   {[]string{"--keep-pods", "--data-dir="}, 2, "--keep-pods needs --data-dir"},
 		"a token for nothing":       {[]string{"--token", "x"}, 2, "--token needs --join"},
 		"backups to nowhere":        {[]string{"--backup-every", "1h"}, 2, "--backup-every needs --backup-dir"},
 		"containers on loopback":    {[]string{"--runtime", "/none", "--listen", "127.0.0.1:0"}, 2, "containers cannot reach it"},

@@ -12,12 +12,14 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// TestMachines joins with the flags that the binary prints for other machines.
+// TestMachines joins as the binary advises.
 func TestMachines(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
-	p := m.start("--machines")
-	line := regexp.MustCompile(`go run ./examples/node --join (\S+) --ca-hash (\S+) --token (\S+)\n`).FindStringSubmatch(p.out.String())
+	require.Contains(t, m.start("--machines").out.String(), `"orchestrator token create node"`)
+	p := m.run("token", "create", "node", "--kubeconfig", m.kubeconfig)
+	require.NoError(t, p.wait())
+	line := regexp.MustCompile(`--join (\S+) --ca-hash (\S+) --token (\S+)\n`).FindStringSubmatch(p.out.String())
 	require.NotNil(t, line, p.out.String())
 	node, err := keelson.Join(t.Context(), keelson.JoinConfig{
 		Servers: strings.Split(line[1], ","), CAHash: line[2], Token: line[3], DataDir: t.TempDir(),

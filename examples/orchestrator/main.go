@@ -37,7 +37,7 @@ import (
 
 func main() {
 	process.Main() // lets the nodes of this program supervise pods; never returns in a supervisor
-	o := &options{}
+	o := &options{cfg: keelson.Config{DataDir: "orchestrator-data"}}
 	commands := clustercli.New(clustercli.App{Name: "orchestrator", Config: &o.cfg, Started: o.announce, Node: &keelson.JoinConfig{}})
 	o.define(commands.Server.Flags())
 	commands.Server.PreRunE = func(cmd *cobra.Command, _ []string) error { return o.complete(cmd.Flags()) }

@@ -43,7 +43,7 @@ func (o *options) define(f *pflag.FlagSet) {
 	f.BoolVar(&o.shared, "shared", false,
 		"with --runtime, neither delete images nor evict pods under pressure, because other software shares the machine")
 	f.BoolVar(&o.standard, "standard-layout", false, "with --runtime, use port 10250, /var/lib/kubelet and /var/log/pods; "+
-		"an existing node keeps its layout (default: with --data-dir, if available)")
+		"an existing node keeps its layout (default: if available, unless the data is in memory)")
 	f.BoolVar(&o.cfg.NetworkPolicy, "network-policy", false, "enforce NetworkPolicies here with --runtime, and let other nodes do so")
 	f.Func("service-cidr", "`CIDR` of Services, or one of each IP family separated by a comma (default: as before, or 10.96.0.0/16)",
 		cidrs(&o.serviceCIDRs))

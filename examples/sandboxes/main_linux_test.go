@@ -47,10 +47,9 @@ func startMemberAt(t *testing.T, api, gateway string, join []string) (*member, [
 	stdout, err := m.process.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, m.process.Start())
-	line, err := bufio.NewReader(stdout).ReadString('\n')
+	_, err = bufio.NewReader(stdout).ReadString('\n') // the server is ready
 	require.NoError(t, err)
-	_, flags, _ := strings.Cut(line, "join with:")
-	return m, strings.Fields(flags)
+	return m, strings.Fields(m.run("token", "create", "agent"))
 }
 
 func (m *member) run(args ...string) string {

@@ -1,9 +1,9 @@
 // Vms is an orchestrator without pods. Its kinds are Machine and VM, and a VM is a process.
 //
 //	go run ./examples/vms server --data-dir ./plane --kubeconfig ./kubeconfig
-//	go run ./examples/vms agent --data-dir ./m1 --name m1 --join URL --ca-hash HASH --token TOKEN
+//	KEELSON_TOKEN=$(go run ./examples/vms token create agent) go run ./examples/vms agent --data-dir ./m1 --name m1
 //
-// The first command prints the flags for the second. See docs/orchestrators.md.
+// See docs/orchestrators.md.
 package main
 
 import (
@@ -72,7 +72,7 @@ func main() {
 	machine := machines.New()
 	h := newHost(machine)
 	commands := cli.New(cli.App{
-		Name: "vms", Config: &cfg, Agent: &h.cfg, RunAgent: h.run, Kubeconfig: "kubeconfig", JSONLogs: true, AlwaysPrintToken: true,
+		Name: "vms", Config: &cfg, Agent: &h.cfg, RunAgent: h.run, Kubeconfig: "kubeconfig", JSONLogs: true,
 	})
 	commands.Server.Aliases = []string{"serve"}
 	commands.Agent.Flags().Int64Var(&machine.Status.CPUs, "cpus", 4, "CPUs to offer")

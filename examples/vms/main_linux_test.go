@@ -67,10 +67,12 @@ func testVMsMove(t *testing.T, serverBinary, agentBinary string) {
 	stdout, err := server.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, server.Start())
-	line, err := bufio.NewReader(stdout).ReadString('\n')
+	_, err = bufio.NewReader(stdout).ReadString('\n') // the server is ready
+	require.NoError(t, err)
+	line, err := program(t, serverBinary, "token", "create", "agent", "--kubeconfig", kubeconfig).Output()
 	require.NoError(t, err)
 	join := func(name, rack string) *exec.Cmd {
-		flags := strings.Fields(strings.TrimPrefix(line, "agents join with:"))
+		flags := strings.Fields(string(line))
 		args := []string{"agent", "--name", name, "--rack", rack, "--data-dir", filepath.Join(dir, name)}
 		cmd := program(t, agentBinary, append(args, flags...)...)
 		require.NoError(t, cmd.Start())

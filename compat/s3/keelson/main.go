@@ -1,6 +1,6 @@
 // Keelson is the command line of a cluster whose backups can be in S3. It has no kinds of its own. See docs/command-line.md.
 //
-//	keelson server --data-dir ./data --backup-url 's3://my-bucket/production?region=eu-west-1'
+//	keelson server --data-dir ./data --backup-passphrase-file ./passphrase --backup-url 's3://my-bucket/production?region=eu-west-1'
 package main
 
 import (

@@ -129,7 +129,7 @@ func (h host) testListenErrors(t *testing.T) {
 	}
 	for address, setting := range settings {
 		var out strings.Builder
-		cmd := h.command(t, "orchestrator", "--listen", address)
+		cmd := h.command(t, "orchestrator", "--listen", address, "--data-dir=")
 		cmd.Stderr = &out
 		require.NoError(t, h.start(cmd))
 		require.Error(t, cmd.Wait())
@@ -141,10 +141,15 @@ func (h host) testListenErrors(t *testing.T) {
 func (h host) testCluster(t *testing.T) {
 	t.Parallel()
 	plane := h.run(t, "orchestrator", "--machines", "--listen", "0.0.0.0:6443", "--data-dir", "/var/tmp/plane", "--kubeconfig", kubeconfig)
-	join := plane.expect(`--join (\S+) --ca-hash (\S+) --token (\S+)`)
-	require.Equal(t, "https://"+hostAddress+":6443", join[1])
 	plane.expect(`kubectl --kubeconfig`)
-	node := h.run(t, "node", "--join", join[1], "--ca-hash", join[2], "--token", join[3], "--data-dir", "/var/tmp/node")
+	var flags strings.Builder
+	create := h.command(t, "orchestrator", "token", "create", "node", "--kubeconfig", kubeconfig)
+	create.Stdout = &flags
+	require.NoError(t, h.start(create))
+	require.NoError(t, create.Wait())
+	join := strings.Fields(flags.String())
+	require.Equal(t, "https://"+hostAddress+":6443", join[1])
+	node := h.run(t, "node", append(join, "--data-dir", "/var/tmp/node")...)
 	node.expect(hostName + ` has joined`)
 
 	if h.noNamespaces && h.uid != 0 {
