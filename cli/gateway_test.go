@@ -202,7 +202,7 @@ func TestGatewayReportsMistakes(t *testing.T) {
 	f.run("server --gateway 8080").fails(t, 2, "want host:port")
 	f.run("server --listen 127.0.0.1:0 --gateway 127.0.0.1:0 --gateway-tls-cert-file %[1]s/c --gateway-tls-key-file %[1]s/k", dir).
 		fails(t, 1, dir+"/c")
-	f.run("server --listen 127.0.0.1:0 --gateway 127.0.0.1:65536").fails(t, 1, "cannot serve clients")
+	f.run("server --data-dir= --listen 127.0.0.1:0 --gateway 127.0.0.1:65536").fails(t, 1, "cannot serve clients")
 	t.Setenv("KEELSON_DATA_DIR", t.TempDir())
 	f.run("gateway --name edge").fails(t, 2, "--join is required")
 	f.run("gateway --ca-hash sha256:0").fails(t, 2, "--join is required")

@@ -52,7 +52,7 @@ func TestCommandsFollowAnOwner(t *testing.T) {
 		cfg := controlplane.Config{Parts: app.Parts{app.Agents(boxes), app.Units(tasks).WithSets(herds), owner}}
 		return start(t, cli.App{Name: "farm", Config: &cfg}, stdin, strings.Fields(line+" --kubeconfig "+kubeconfig)...)
 	}
-	enter("", "server --listen 127.0.0.1:0").await(t, `get boxes\n`)
+	enter("", "server --data-dir= --listen 127.0.0.1:0").await(t, `get boxes\n`)
 	const aBarn, wait = "{apiVersion: farm.example.com/v1, kind: Barn, metadata: {name: a}, spec: {cpus: %d}}", "wait barn/a --timeout=-1s"
 
 	enter(fmt.Sprintf(aBarn, 0), "apply -f -").succeeds(t)
