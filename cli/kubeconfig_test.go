@@ -55,7 +55,7 @@ func TestKubeconfigVariableListsFiles(t *testing.T) {
 		"FOREIGN", write(t, foreignKubeconfig), "CHOICE", write(t, "current-context: keelson"), ":", string(os.PathListSeparator))
 	for list, want := range map[string]string{
 		":OURS": "", "OURS:": "", "OURS:OURS": "", "ABSENT:OURS": "", "EMPTY:OURS": "", "OURS:FOREIGN": "",
-		"CHOICE:OURS": "needs entries of other files", "ABSENT:ABSENT": "absent",
+		"CHOICE:OURS": "files are not merged", "ABSENT:ABSENT": "absent",
 	} {
 		t.Setenv("KUBECONFIG", names.Replace(list))
 		if p := run(t, "get namespaces"); want == "" {

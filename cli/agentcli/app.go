@@ -19,7 +19,7 @@ type App struct {
 	// dependencies of any other parts.
 	Parts app.Parts
 
-	// Agent has further settings. Without Parts it needs a Kind and an Object. The object's name defaults to the host name. Its values are
+	// Agent has further settings. Without Parts it needs a Kind and an Object. The object's name defaults as in cli.App. Its values are
 	// the defaults of the flags, which are written into it, so an application can bind its own flags to it too. If it has a Logger, there
 	// are no flags for logging. Nil means the zero value.
 	Agent *agent.Config

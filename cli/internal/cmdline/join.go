@@ -27,7 +27,7 @@ func CompleteJoin(pkiDir string, servers *[]string, caHash *string) error {
 	case len(*servers) == 0:
 		return errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")
 	case *caHash == "":
-		return errors.New(`--ca-hash is required, since --data-dir has not joined a cluster: "token create" prints the flags to join with`)
+		return errors.New(`--ca-hash is required for the first join: put the output of "token create" in the file of --token-file`)
 	case !caHashForm.MatchString(*caHash):
 		return redactTokens(fmt.Errorf(`--ca-hash %q: want sha256: and 64 hexadecimal digits, as "token create" prints`, *caHash))
 	}

@@ -85,7 +85,7 @@ func chooseKubeconfig(listed []string) (string, error) {
 		}
 		for _, key := range []string{"contexts/" + name, "clusters/" + textOf(context, "cluster"), "users/" + textOf(context, "user")} {
 			if definedIn[key] != path {
-				return "", fmt.Errorf("KUBECONFIG: the current context %q of %s needs entries of other files, which are not merged: "+
+				return "", fmt.Errorf("KUBECONFIG: the current context %q of %s needs entries that it lacks, and files are not merged: "+
 					`choose a file with --kubeconfig, such as the output of "kubectl config view --minify --flatten"`, name, path)
 			}
 		}
