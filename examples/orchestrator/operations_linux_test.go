@@ -201,8 +201,8 @@ func TestOperations(t *testing.T) {
 		backups := t.TempDir()
 
 		one.boot(cmp.Or(os.Getenv(releasedVariable), one.executable), "--machines")
-		flags := one.do("orchestrator token create node")
-		line := regexp.MustCompile(`--join (\S+) --ca-hash (\S+) --token (\S+)\n`).FindStringSubmatch(flags)
+		forNodes := one.do("orchestrator token create node")
+		line := regexp.MustCompile(`--join (\S+) --ca-hash (\S+) --token (\S+)\n`).FindStringSubmatch(forNodes)
 		node := keelson.JoinConfig{Servers: []string{line[1]}, CAHash: line[2], Token: line[3], DataDir: t.TempDir()}
 		node.Node = keelson.NodeConfig{Name: "rack-1", Runtime: runtimetest.New(runtimetest.Config{})}
 		stopNode := runNode(t, node)
