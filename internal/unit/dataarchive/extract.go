@@ -40,12 +40,6 @@ func Extract(ctx context.Context, from io.Reader, target Target) (Summary, error
 	return e.Summary, t.finish()
 }
 
-// IsExport reports whether a stream begins as an uncompressed export does.
-func IsExport(from io.Reader) bool {
-	h, err := tar.NewReader(from).Next()
-	return err == nil && strings.HasPrefix(h.PAXRecords[commentKey], commentPrefix)
-}
-
 type extraction struct {
 	Summary
 	in       *input

@@ -23,8 +23,6 @@ const (
 	// maxRecords is the most that archive/tar reads as the pax records of one entry.
 	maxRecords = 1 << 20
 
-	commentKey      = "comment"
-	commentPrefix   = "keelson-data "
 	startComment    = commentPrefix + "1"
 	newStartComment = startComment + " new"
 	endPrefix       = commentPrefix + "end "
