@@ -7,7 +7,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -147,8 +146,8 @@ func newInput(from io.Reader) (*input, error) {
 	buffered := bufio.NewReaderSize(from, readAhead)
 	magic, err := buffered.Peek(3)
 	if err == nil && bytes.Equal(magic, []byte{0x1f, 0x8b, 8}) {
-		var unzipped *gzip.Reader
-		unzipped, err = gzip.NewReader(buffered)
+		var unzipped *paddedGzip
+		unzipped, err = newPaddedGzip(buffered)
 		buffered = bufio.NewReaderSize(unzipped, readAhead)
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
