@@ -32,6 +32,9 @@ func (f *farm) applyCrew(replicas int32, spec jobSpec) {
 	sets := client.For(f.cp.Client(), groupSets)
 	set := groupSets.New()
 	set.Namespace, set.Name, set.Spec.Template.Spec = "default", "crew", spec
+	if spec.Needs.Data.Keep {
+		set.Annotations = map[string]string{"agent.keelson.dev/disposable-data": "true"}
+	}
 	if _, err := sets.Create(f.t.Context(), set); !apierrors.IsAlreadyExists(err) {
 		require.NoError(f.t, err)
 	}

@@ -194,6 +194,9 @@ func (s *service) start(name string, spec appSpec) *app {
 func (s *service) startSet(replicas int32, spec appSpec) {
 	set := appSets.New()
 	set.Namespace, set.Name, set.Spec.Replicas, set.Spec.Template.Spec = "default", "pool", &replicas, spec
+	if spec.Needs.Data.Keep {
+		set.Annotations = map[string]string{"agent.keelson.dev/disposable-data": "true"}
+	}
 	_, err := client.For(s.Client(), appSets).Create(s.t.Context(), set)
 	require.NoError(s.t, err)
 	s.Advance(5 * time.Second)

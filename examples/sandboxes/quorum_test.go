@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -48,7 +49,7 @@ func TestSandboxesAreServedWithoutAQuorum(t *testing.T) {
 			require.NoError(t, err)
 		}
 		pool := pools.New()
-		pool.Namespace, pool.Name, pool.Spec.Replicas = namespace, "warm", new(int32(1))
+		pool.Namespace, pool.Name, pool.Spec.Spare = namespace, "warm", &agent.Spare{Units: intstr.FromInt32(1), Max: 1}
 		pool.Spec.Template.Spec = SandboxSpec{Script: "unused", IdleSeconds: 10}
 		_, err := client.For(c, pools).Create(t.Context(), pool)
 		require.NoError(t, err)

@@ -15,7 +15,7 @@ const (
 	DataSubresource = "keelson-data"
 
 	// GiveUpDataAnnotation on a unit gives up its data, if that has the generation in the value. With the unit's UID as the value, it
-	// lets a unit without a directory start empty after a restore.
+	// lets a unit without a directory start empty, although there is or may be data with its name.
 	GiveUpDataAnnotation = "agent.keelson.dev/give-up-data"
 
 	// MaxDataBatch limits each list in a DataRequest or DataResponse.
@@ -30,7 +30,7 @@ const (
 	MachineLost     = "MachineLost"
 	MachineReplaced = "MachineReplaced"
 	MachineDrained  = "MachineDrained"
-	DataUndecided   = "DataUndecided" // a restore has left unowned data with the unit's name
+	DataUndecided   = "DataUndecided" // there is unowned data with the unit's name
 )
 
 // ReturnAdvice explains how a machine gets its name and data back after MachineReplaced.

@@ -38,6 +38,10 @@ type DataRecord struct {
 	// PerAgent is the perAgent set that keeps the data when the unit is deleted. This store has had that set.
 	PerAgent *DataSet `json:"perAgent,omitempty"`
 
+	// ReplicaOf is the set of a unit that is pinned although the set has only replicas. The data is removed with the unit, but outlives
+	// the deletion of that set.
+	ReplicaOf *DataSet `json:"replicaOf,omitempty"`
+
 	// Claimed means that the unit of a perAgent set was claimed. The data is then a tenant's, and is removed with the unit.
 	Claimed bool `json:"claimed,omitempty"`
 
@@ -77,6 +81,14 @@ func (r *DataRecord) Set() DataSet {
 		return DataSet{Name: SetOfName(r.Owner.Name), UID: r.Owner.UID}
 	}
 	return DataSet{}
+}
+
+// SetName returns the name of the set whose deletion the data outlives, or "".
+func (r *DataRecord) SetName() string {
+	if r.ReplicaOf != nil {
+		return r.ReplicaOf.Name
+	}
+	return r.Set().Name
 }
 
 // DataSite identifies a set on a machine. The machine is identified by its agent's name if its ID is unknown.
@@ -188,6 +200,17 @@ func (r *DataRecord) GiveUp() {
 	if c := r.Current(); c != nil {
 		r.GivenUp, r.LostFor, r.Recovering = c.Generation, 0, r.Owner.Member
 	}
+}
+
+// GiveUpUnowned gives up a directory that a set could adopt, and reports whether the record has changed. That includes the earlier ones,
+// so it does nothing if one of those is the set's own.
+func (r *DataRecord) GiveUpUnowned(generation int64, set types.UID) bool {
+	hasOwn := r.Set().UID == set && r.Current() != nil
+	if hasOwn || generation <= r.GivenUp {
+		return false
+	}
+	r.GivenUp = generation
+	return true
 }
 
 // maxCopies limits the directories in one record. A directory that was dropped is reported again by its agent.

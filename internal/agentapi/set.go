@@ -56,7 +56,13 @@ const (
 	// UndoneAnnotation holds the number of the revision that "rollout undo" last replaced in a set that has a controller. If that
 	// controller restores the template, the revision's verdict still applies.
 	UndoneAnnotation = "agent.keelson.dev/undone-revision"
+
+	// DisposableDataAnnotation is "true" on a set whose idle replicas may lose their directories, as the spare units of a pool do.
+	DisposableDataAnnotation = "agent.keelson.dev/disposable-data"
 )
+
+// DataInReplicas is the type of the condition of a set that has only replicas, and lasting data that is not disposable.
+const DataInReplicas = "DataInReplicas"
 
 // TemplateAccepted is the type of the condition that stores the verdict on a rollout. Worse is also a reason of Updated, Ready and Stalled.
 const (
@@ -82,6 +88,7 @@ const (
 	WaitingForBusy   = "WaitingForBusyUnits"
 	WaitingForAgents = "WaitingForAgents"
 	WaitingForDrain  = "WaitingForDrain"
+	WaitingForData   = "WaitingForDataDecision"
 	RolloutComplete  = "RolloutComplete"
 	Scaling          = "Scaling"
 	Paused           = "Paused"

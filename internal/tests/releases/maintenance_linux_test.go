@@ -35,7 +35,10 @@ func restartsAreNeverIgnored(c *mixedCluster) {
 // setsRestartInPlace shows that each unit restarts once, whichever builds send, admit and decide the proposal.
 func setsRestartInPlace(c *mixedCluster) {
 	needs := agent.Needs{Agent: string(newBuild), Data: agent.Data{Keep: true}}
-	c.createSet("kept", agent.SetSpec[api.TaskSpec]{Replicas: new(int32(2))}, needs)
+	set := &api.TaskSet{Spec: agent.SetSpec[api.TaskSpec]{Replicas: new(int32(2))}}
+	set.Namespace, set.Name, set.Spec.Template.Spec = c.namespace, "kept", c.spec("", needs)
+	set.Annotations = map[string]string{"agent.keelson.dev/disposable-data": "true"}
+	create(c, api.TaskSets, set)
 	before := c.awaitServers("kept", agent.UnitStatus.Available)
 	starts := int32(1)
 	c.eachRoute(func(caller build, through *member) {

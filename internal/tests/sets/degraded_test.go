@@ -3,7 +3,6 @@ package sets_test
 import (
 	"context"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -132,31 +131,6 @@ func TestWarningForATemplateThatMatchesNoAgent(t *testing.T) {
 		require.Empty(t, warnings(`{"template":{"spec":{"version":"2"}}}`))
 		require.Contains(t, fmt.Sprint(warnings(`{"template":{"spec":{"needs":{"Agent":"typo"}}}}`)), "the template matches no host")
 		require.Empty(t, warnings(`{"paused":true}`))
-	})
-}
-
-func TestWarningForReplicasWithLastingData(t *testing.T) {
-	inFarm(t, func(t *testing.T, f *farm) {
-		f.addHost("a", 1)
-		warns := func(req *client.Request) bool {
-			response, err := f.Client().Do(t.Context(), req)
-			require.NoError(t, err)
-			return strings.Contains(fmt.Sprint(response.Warnings), "remove the lasting data")
-		}
-		for name, spec := range map[string]setSpec{"plain": {}, "ordered": {Ordered: true}, "per-agent": {PerAgent: true}} {
-			patch := func(spec string) *client.Request {
-				return &client.Request{
-					Verb: client.Patch, Kind: sets.Kind(), Namespace: "default", Name: name,
-					PatchType: types.MergePatchType, PatchData: []byte(`{"spec":` + spec + `}`),
-				}
-			}
-			set := sets.New()
-			set.Namespace, set.Name, set.Spec = "default", name, spec
-			set.Spec.Template.Spec.Needs.Data.Keep = true
-			require.Equal(t, name == "plain", warns(client.For(f.Client(), sets).CreateRequest(set)), name)
-			require.Equal(t, name == "plain", warns(patch(`{"template":{"spec":{"version":"2"}}}`)), name)
-			require.False(t, warns(patch(`{"paused":true}`)), name)
-		}
 	})
 }
 

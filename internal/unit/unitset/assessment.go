@@ -60,7 +60,7 @@ func (a *assessment) updated(m *member) bool { return m.hash == a.current.Hash }
 
 // outdated reports whether the rollout is to replace a unit now.
 func (a *assessment) outdated(m *member) bool {
-	return !a.halted && !a.updated(m) && !m.status.AgentLost
+	return !a.halted && !a.updated(m) && !m.status.AgentLost && !m.ownsData
 }
 
 // outgoing reports whether the rollout or a drain is to replace a unit now.

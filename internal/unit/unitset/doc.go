@@ -163,6 +163,8 @@
 //  12. Busy units: nothing else is left to do. The reason is WaitingForBusyUnits, even after a success, and the deadline pauses.
 //  13. The size of a pool: it has reached spare.max, or delays scaling down.
 //  14. A preparation: a successor is being prepared.
+//  15. A decision about data: no reason removes a replica whose data is not disposable (replicadata.go). The reason is
+//     WaitingForDataDecision, and the deadline pauses.
 //
 // # Concurrency
 //

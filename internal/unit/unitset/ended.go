@@ -50,6 +50,7 @@ func (a *actions) collectEnded() {
 		case left > 0:
 			a.backingOff = append(a.backingOff, m)
 			a.wake(left)
+		case m.ownsData: // it goes only by an order, which an early expiry is not
 		case m.casualty(): // it would be found again after a pause has ended its record
 			a.retire(m)
 		case m.failed() && failures > 0:

@@ -45,6 +45,9 @@ type member struct {
 	restarting bool    // its agent has been asked to restart it, so it is no longer ready
 	wasBusy    bool    // known only for a unit that has succeeded
 
+	// From its set.
+	ownsData bool // see replicadata.go
+
 	// From the assessment.
 	unproven    bool   // it is available only after a proof
 	worse       bool   // its template has been found to fail more requests than the stable one

@@ -23,6 +23,7 @@ type outcome struct {
 	// Of replicas and ordered sets.
 	lacksCapacity bool             // no successor can start, and maxUnavailable lets no old unit stop for it
 	heldBack      map[*member]bool // old units that could go, but stay only because others are busy
+	undecided     []*member        // replicas that the set would replace or remove, but for their data
 
 	// Of a perAgent set.
 	closedAgents  int32            // those that match and are online, but take no new units

@@ -82,6 +82,7 @@ func (a *actions) remove(m *member, why removalReason) bool {
 func (a *actions) spend(m *member, why removalReason) bool {
 	spares := func(p protection) bool { return removalRules[why].spares&p != 0 }
 	switch {
+	case m.ownsData: // whatever the reason
 	case spares(ifBusy) && m.busy:
 	case spares(ifRetained) && m.retained:
 	case spares(ifReturning) && a.returns(m):

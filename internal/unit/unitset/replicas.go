@@ -41,6 +41,7 @@ func planReplicas(a *actions) outcome {
 	r.limits, r.minimum = r.whole, r.whole.Desired-r.whole.Unavailable
 
 	r.plan()
+	r.spareOwnData()
 
 	if recreates { // such a set is available only with all its units
 		r.minimum, r.tolerated = r.status.DesiredReplicas, 0
@@ -194,7 +195,7 @@ func (r *replicas) addReplicas(missing int32) {
 
 	// Old units that end are replaced with stable ones, so that a template that never becomes available does not take over.
 	var refill int32
-	if fallback.Hash != r.current.Hash && !r.refillsWithCurrent() {
+	if fallback.Hash != r.current.Hash && !r.refillsWithCurrent() && !r.rollsOutByDeletion() {
 		refill = max(0, min(missing, r.limits.Room(existing)))
 	}
 

@@ -31,6 +31,7 @@ func newReport(a *actions, result outcome) *report {
 func (r *report) write() *plan {
 	p := &plan{actions: r.actions, obstacle: r.obstacle}
 	r.writeAvailable()
+	r.writeReplicaData()
 	if r.verdict == worse {
 		r.writeWorse()
 	} else {

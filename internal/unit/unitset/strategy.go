@@ -121,6 +121,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 	errs = append(errs, s.validateArray(now, old, path)...)
 	errs = append(errs, s.validateWholeGang(now, path)...)
 	errs = append(errs, validateSpare(now, path)...)
+	errs = append(errs, s.validateReplicaData(obj, old)...)
 	errs = append(errs, validateRuling(obj, old)...)
 	errs = append(errs, validateMinAwake(now, path.Child("minAwake"))...)
 	n := now.Spec.Replicas

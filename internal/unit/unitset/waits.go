@@ -49,6 +49,10 @@ var waits = []wait{
 	{name: "Busy units", holds: (*report).onlyBusy, reason: agentapi.WaitingForBusy, pausesDeadline: (*report).onlyBusy},
 	{name: "The size of a pool", describe: (*report).describeSpare},
 	{name: "A preparation", describe: (*report).describePreparation},
+	{
+		name: "A decision about data", describe: (*report).describeDataDecision,
+		holds: (*report).awaitsDataDecision, reason: agentapi.WaitingForData, pausesDeadline: (*report).awaitsDataDecision,
+	},
 }
 
 // describeWaits returns the clauses of all that applies, each after a semicolon.

@@ -1,0 +1,126 @@
+package unitset
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// A set that has only replicas replaces a unit with another, which cannot get its directory. So the API rejects lasting data in such a set,
+// unless that is declared disposable. A stored set can have it all the same: an earlier release has accepted it, or the application's Needs
+// have changed, or differ between a unit and its template. The set then never removes a unit with a directory, and starts none in its
+// place. A user's deletion of the unit, or its expiry, is the order.
+
+// PinsReplicas reports whether a set has only replicas, and must not drop their data.
+func PinsReplicas(obj kind.Instance) bool {
+	return !IsOrdered(obj) && !IsPerAgent(obj) && !HasSpare(obj) && !isArray(obj) && !disposable(obj)
+}
+
+func disposable(set metav1.Object) bool {
+	return set.GetAnnotations()[agentapi.DisposableDataAnnotation] == "true"
+}
+
+// validateReplicaData rejects a write that gives lasting data to a set that has only replicas. old may be nil.
+func (s *Sets) validateReplicaData(obj, old kind.Instance) field.ErrorList {
+	annotation := field.NewPath("metadata", "annotations").Key(agentapi.DisposableDataAnnotation)
+	value, annotated := obj.GetAnnotations()[agentapi.DisposableDataAnnotation]
+	alwaysKeeps := IsOrdered(obj) || IsPerAgent(obj) || isArray(obj)
+	isStored := old != nil && value != "" && old.GetAnnotations()[agentapi.DisposableDataAnnotation] == value
+	switch {
+	case isStored: // an earlier release has accepted any value, and the set stays editable
+	case annotated && !disposable(obj):
+		return field.ErrorList{field.Invalid(annotation, value, `must be "true"`)}
+	case annotated && alwaysKeeps:
+		const problem = "a set with ordered, perAgent or completions keeps its data: remove this annotation"
+		return field.ErrorList{field.Forbidden(annotation, problem)}
+	}
+
+	if !PinsReplicas(obj) || !s.TemplateNeeds(obj).Data.Keep || s.hadReplicaData(old) {
+		return nil
+	}
+	const problem = "its units have lasting data (Needs.Data.Keep), which a set with only replicas would lose in a rollout or a drain: " +
+		"set spec.ordered in a new set to keep the data, or spec.spare for a pool whose claimed units keep it; " +
+		"if it is only a cache, give the set the annotation " + agentapi.DisposableDataAnnotation + `: "true"`
+	return field.ErrorList{field.Forbidden(field.NewPath("spec", "template", "spec"), problem)}
+}
+
+// hadReplicaData reports whether a stored set, which may be nil, already breaks the rule. Its units can do so although its template does
+// not, and it must then be able to return to theirs.
+func (s *Sets) hadReplicaData(old kind.Instance) bool {
+	if old == nil || !PinsReplicas(old) {
+		return false
+	}
+	conditions := *fieldOf[[]metav1.Condition](old, "Status", "Conditions")
+	return s.TemplateNeeds(old).Data.Keep || meta.IsStatusConditionTrue(conditions, agentapi.DataInReplicas)
+}
+
+// noteOwnData marks a replica that has a directory, or is creating one. The data of a claimed unit ends with its claim, as in a pool.
+func (m *member) noteOwnData() {
+	data := m.status.Data()
+	m.ownsData = data != nil && data.Generation > 0 && !m.deleted && !m.claimed()
+	m.pinned = m.pinned || m.ownsData
+}
+
+// holdsPlace reports whether a unit has ended, and must not be replaced with an empty one. One that was never pinned has ended under an
+// earlier release, which has replaced it.
+func (m *member) holdsPlace() bool { return m.ownsData && m.class == ended && m.status.Data().Pinned }
+
+// rollsOutByDeletion reports whether a user drives the rollout. A stable unit in place of a deleted one would have to be deleted again.
+func (r *replicas) rollsOutByDeletion() bool {
+	return !r.halted && slices.ContainsFunc(r.members, func(m *member) bool { return m.ownsData && !r.updated(m) })
+}
+
+// spareOwnData completes the plan of a set whose replicas own data.
+func (r *replicas) spareOwnData() {
+	if !slices.ContainsFunc(r.members, func(m *member) bool { return m.ownsData }) {
+		return
+	}
+	placed := count(r.members, func(m *member) bool {
+		return m.holdsPlace() || (m.stays() && (m.ownsData || !r.outgoing(m)))
+	})
+	r.creations = r.creations[:min(len(r.creations), int(max(0, r.status.DesiredReplicas-placed)))]
+
+	excess := count(r.members, func(m *member) bool { return m.ownsData && m.active() }) > r.status.DesiredReplicas
+	lacksUnits := count(r.members, (*member).active) < r.status.DesiredReplicas
+	r.undecided = filter(r.members, func(m *member) bool {
+		if !m.active() {
+			return m.holdsPlace() && lacksUnits
+		}
+		return m.ownsData && (excess || !r.updated(m))
+	})
+	r.shrinking = excess
+}
+
+func (r *report) awaitsDataDecision() bool { return len(r.undecided) > 0 }
+
+func (r *report) describeDataDecision() string {
+	if !r.awaitsDataDecision() {
+		return ""
+	}
+	first := slices.MinFunc(r.undecided, func(a, b *member) int { return strings.Compare(a.name(), b.name()) })
+	deletion := strings.TrimSuffix(fmt.Sprintf("delete %s %s -n %s", r.unitKind, first.name(), r.set.Namespace), " -n ")
+	const text = "%d units stay because of their lasting data: %q permanently removes that of one, and lets the set proceed; " +
+		`to keep the data, see the condition %s`
+	return fmt.Sprintf(text, len(r.undecided), deletion, agentapi.DataInReplicas)
+}
+
+// writeReplicaData sets or removes the condition DataInReplicas.
+func (r *report) writeReplicaData() {
+	if !r.replicasKeepData && !slices.ContainsFunc(r.members, func(m *member) bool { return m.ownsData }) {
+		meta.RemoveStatusCondition(&r.status.Conditions, agentapi.DataInReplicas)
+		return
+	}
+	adoption := strings.TrimSuffix(fmt.Sprintf("data adopt %s/%s -n %s", r.setKind, r.set.Name, r.set.Namespace), " -n ")
+	const text = "it has only replicas, so it cannot replace or remove its units without losing their lasting data; " +
+		"to keep the data, delete the set, create it again with spec.ordered, and run %q; " +
+		`if the data is only a cache, give the set the annotation %s: "true"`
+	message := fmt.Sprintf(text, adoption, agentapi.DisposableDataAnnotation)
+	r.setCondition(agentapi.DataInReplicas, metav1.ConditionTrue, "NotOrdered", message)
+}
