@@ -24,6 +24,9 @@ import (
 type Data struct {
 	// Keep gives the unit Task.DataDir. The API rejects a change of it. It cannot be removed from the template of an ordered set, not even
 	// by undoing a rollout.
+	//
+	// A [Set] that has only Replicas cannot pass a directory on, so the API rejects Keep in it. If the directory is only a cache, give the
+	// set the annotation agent.keelson.dev/disposable-data: "true".
 	Keep bool
 
 	// GiveUpAfter is how long the unit waits for a lost machine before it starts elsewhere with new data. The time counts only while other
@@ -54,8 +57,8 @@ type DataStatus struct {
 	Unavailable string `json:"unavailable,omitempty"`
 
 	// Reason is set with Unavailable if a short wait is unlikely to help: MachineLost, MachineReplaced, MachineDrained, DataMissing, or
-	// DataUndecided if a restore has left unowned data with the unit's name. It is empty while an agent restarts, and DataMoving while the
-	// data is moved to another machine.
+	// DataUndecided if there is unowned data with the unit's name. It is empty while an agent restarts, and DataMoving while the data is
+	// moved to another machine.
 	Reason string `json:"reason,omitempty"`
 }
 
@@ -72,7 +75,7 @@ func (s UnitStatus) Data() *DataStatus {
 
 // GiveUpData makes a unit stop, and start on any agent with an empty directory. The old one stays on its machine, and is not used again
 // unless it is adopted. It applies only to the directory in the status of unit, so a repeated call does not give up the next one.
-// After a restore, it also lets a unit start that has no directory, and waits because there is or may be data with its name.
+// It also lets a unit start that has no directory, and waits because there is or may be data with its name.
 // It needs the permission to update the unit, and does not wait.
 func GiveUpData[U kind.Instance](ctx context.Context, c client.Client, units kind.Type[U], unit U) error {
 	status, err := agentapi.LocateStatus[UnitStatus](units.Kind().GoType())

@@ -62,7 +62,8 @@ func TestDeletingAnAgentNamesTheDataOnItsMachine(t *testing.T) {
 			return response.Warnings[1:] // the first is about its certificates
 		}
 		const consequence = `: it stays on that machine's disk, and its units wait for the machine, or start empty after "data give-up"; ` +
-			`to keep the data, let the machine join again, and run "drain --move-data" before you delete it`
+			`to keep the data, let the machine join again, and run "drain --move-data" before you delete it; ` +
+			`if the machine is lost, "data recover" brings back a backup of the directory, and "data import" an export`
 		f.dataHost("a")
 		require.Empty(t, warnings("a"))
 		f.submit("home", keeping(agent.Move, 0))

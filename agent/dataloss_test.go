@@ -234,6 +234,7 @@ func TestDataPinsOnlyTheClaimedUnitsOfAPool(t *testing.T) {
 		a := f.dataHost("a")
 		pool := pools.New()
 		pool.Namespace, pool.Name = "default", "pool"
+		pool.Annotations = map[string]string{"agent.keelson.dev/disposable-data": "true"}
 		pool.Spec.Replicas, pool.Spec.Template.Spec = new(int32(2)), keeping(agent.Move, 0)
 		_, err := client.For(f.cp.Client(), pools).Create(t.Context(), pool)
 		require.NoError(t, err)

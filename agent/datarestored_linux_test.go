@@ -111,6 +111,28 @@ func TestARestoredCopyReplacesOnlyItsLostOriginal(t *testing.T) {
 	}
 }
 
+func TestARecoveredUnitNeverNeedsItsLostMachine(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		s.restoreOnto(s.b, s.a)
+		s.loseMachine(s.a)
+		w, err := s.jobs().Watch(s.t.Context())
+		require.NoError(s.t, err)
+		defer w.Close()
+		s.recoverData(s.planRecovery("b"))
+		s.requireState("j", agent.Running, "b")
+		for {
+			e, err := w.Next(s.t.Context())
+			require.NoError(s.t, err)
+			if j, ok := e.Object.(*job); ok && e.Type == client.Modified {
+				require.NotContains(s.t, j.Status.Data().Unavailable, "but it needs")
+				if j.Status.Agent == "b" {
+					return
+				}
+			}
+		}
+	})
+}
+
 func TestARecoveryDecidesAgainWhenItAdopts(t *testing.T) {
 	inMoveScene(t, func(s *moveScene) {
 		s.restoreOnto(s.b, s.a)

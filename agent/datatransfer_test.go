@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
@@ -78,14 +79,28 @@ func (f *farm) collectorUnit() *job {
 	return page.Items[0]
 }
 
+// deleteCollector deletes the set, which leaves its data, and then removes that as "data remove" does.
 func (f *farm) deleteCollector(h *host) {
 	require.NoError(f.t, client.For(f.cp.Client(), collectors).Delete(f.t.Context(), "default", "logs"))
 	pass(5 * time.Minute)
+	require.Len(f.t, f.dataDirs(h), 1)
+
+	leases := client.For(f.cp.Client(), kind.Lease)
+	for _, record := range f.dataRecords() {
+		lease, err := leases.Get(f.t.Context(), agentapi.LeaseNamespace, record.Owner.Lease())
+		require.NoError(f.t, err)
+		for i := range record.Copies {
+			record.Copies[i].Remove = true
+		}
+		_, err = leases.Update(f.t.Context(), record.InLease(lease))
+		require.NoError(f.t, err)
+	}
+	pass(time.Minute)
 	require.Empty(f.t, f.dataDirs(h))
 	require.Empty(f.t, f.dataRecords())
 }
 
-func TestPerAgentDataLastsUntilItsSetIsDeleted(t *testing.T) {
+func TestPerAgentDataLastsUntilItIsRemoved(t *testing.T) {
 	for name, ephemeral := range map[string]bool{"lasting": false, "ephemeral": true} {
 		t.Run(name, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {

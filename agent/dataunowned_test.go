@@ -114,7 +114,7 @@ func TestAUnitDoesNotGiveUpByItselfBesideUnownedData(t *testing.T) {
 	})
 }
 
-func TestOnlyTheSetsThatARestoreHasLostWait(t *testing.T) {
+func TestASetWaitsBesideItsDataAfterARestoreAndAfterADeletion(t *testing.T) {
 	testenv.Long(t)
 	ordered := func(s *agent.SetSpec[jobSpec]) { s.Ordered = true }
 	inFarm(t, func(t *testing.T, f *farm) {
@@ -129,9 +129,12 @@ func TestOnlyTheSetsThatARestoreHasLostWait(t *testing.T) {
 		f.createKeepingSet("new", ordered)
 		pass(3 * timeout)
 		f.requireUndecided("new-0", id)
+		id = f.currentDataID("old-0")
 		require.NoError(t, client.For(f.cp.Client(), collectors).Delete(t.Context(), "default", "old"))
 		pass(timeout)
 		f.createKeepingSet("old", ordered)
+		f.requireUndecided("old-0", id)
+		f.startEmpty("old-0")
 		f.expect("old-0@a new")
 	}, withCollectors)
 }

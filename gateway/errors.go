@@ -164,7 +164,7 @@ func dataError(reason string) *Error {
 	case agentapi.MachineDrained:
 		message += ": its machine is drained"
 	case agentapi.DataUndecided:
-		message += ": it waits for an administrator's decision after a restore"
+		message += ": it waits for an administrator's decision"
 	case unitstate.ReasonDataMissing:
 		message += ": it has vanished from its machine"
 	}

@@ -6,10 +6,12 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
@@ -56,7 +58,11 @@ func (d *deleter) unitsLosingData(ctx context.Context, declared agent.Units[kind
 	case selects(declared.Sets) && d.cascade != "orphan":
 		for _, set := range d.readable(ctx, q) {
 			labeled := d.readable(ctx, query{resource: resource, namespace: set.GetNamespace(), labels: agent.SetLabel + "=" + set.GetName()})
-			units = append(units, slices.DeleteFunc(labeled, func(unit *object) bool { return !metav1.IsControlledBy(unit, set) })...)
+			decoded, err := asAnySet(set)
+			outlives := err == nil && meta.IsStatusConditionTrue(decoded.Status.Conditions, agentapi.DataInReplicas)
+			units = append(units, slices.DeleteFunc(labeled, func(unit *object) bool {
+				return !metav1.IsControlledBy(unit, set) || (outlives && unit.GetLabels()[agent.ClaimLabel] == "")
+			})...)
 		}
 	case selects(kind.Namespace.Kind()) && unitKind.Namespaced:
 		for _, namespace := range d.readable(ctx, q) {
@@ -64,7 +70,7 @@ func (d *deleter) unitsLosingData(ctx context.Context, declared agent.Units[kind
 		}
 	}
 	return slices.DeleteFunc(units, func(unit *object) bool {
-		return !unitstatus.LosesData(unit, new(unitStatusOf(unit)), !selects(unitKind))
+		return !unitstatus.LosesData(unit, new(unitStatusOf(unit)))
 	})
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// wakeScore prefers the agent that has the data of a waking unit. An unclaimed replica is not pinned, and would start empty elsewhere.
+// wakeScore prefers the agent that has the data of a waking unit. An unclaimed spare is not pinned, and would start empty elsewhere.
 type wakeScore struct{ pool *pool }
 
 // Name implements scheduler.Plugin.

@@ -131,6 +131,9 @@ func newSet(spec setSpec) *set {
 	s := &set{Spec: spec}
 	s.Namespace, s.Name = "default", "web"
 	s.Spec.Template.Spec.Version, s.Spec.Template.Spec.Needs.Resources = "1", oneSlot
+	if onlyReplicas := !spec.Ordered && !spec.PerAgent && spec.Completions == nil; onlyReplicas && spec.Template.Spec.Needs.Data.Keep {
+		s.Annotations = map[string]string{disposableData: "true"}
+	}
 	return s
 }
 

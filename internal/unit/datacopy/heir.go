@@ -71,6 +71,7 @@ func asHeir(declared agent.Units[kind.Instance], unit kind.Instance, s *agent.Un
 	inSet := declared.Sets != nil && unit.GetLabels()[agent.SetLabel] != ""
 	site := unit.GetAnnotations()[agentapi.AgentAnnotation]
 	isReplica := inSet && site == "" && agent.Index(unit) < 0
+	isPinned := needs.Busy || unit.GetLabels()[agent.ClaimLabel] != "" || (s.Data() != nil && s.Data().Pinned)
 	hasOwner := s.Data() != nil && (s.Data().Created || s.Data().Reason != "") // it has started, or waits for its data
 	var problem string
 	switch needed := cmp.Or(needs.Agent, site, agentName); {
@@ -78,7 +79,7 @@ func asHeir(declared agent.Units[kind.Instance], unit kind.Instance, s *agent.Un
 		problem = "keeps no lasting data"
 	case needed != agentName:
 		problem = fmt.Sprintf("needs %s, but the data is on %s", needed, agentName)
-	case isReplica && !needs.Busy && unit.GetLabels()[agent.ClaimLabel] == "":
+	case isReplica && !isPinned:
 		problem = "is idle, so its set may delete it with the data: claim it first"
 	case inSet && site != "" && !hasOwner: // its binding chooses the owner
 		problem = "has not started yet: try again when it has"

@@ -31,7 +31,7 @@ func TestDeletionCost(t *testing.T) {
 		"member without a set":  {meta: metav1.ObjectMeta{Annotations: member}, data: ofSet},
 		"per agent":             {meta: metav1.ObjectMeta{OwnerReferences: controlled}, data: ofSet},
 		"per agent and claimed": {meta: metav1.ObjectMeta{OwnerReferences: controlled, Labels: claimed}, data: ofSet, costs: true},
-		"per agent and no set":  {data: ofSet, costs: true},
+		"per agent and no set":  {data: ofSet},
 	} {
 		cost := unitstatus.DeletionCost(&c.meta, &agent.UnitStatus{Keelson: &agent.ExtendedStatus{Data: c.data}})
 		if c.costs {

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
-// collect orders the removal of data whose owner was deleted, and deletes an empty record. hasUnit is from the cache.
+// collect orders the removal of the data that a deleted unit has owned, and deletes an empty record. hasUnit is from the cache.
 func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUnit bool) error {
 	// A machine that returns reports its directories, which are then listed again.
 	r.dropUnreachable(record, hasUnit)
@@ -24,8 +24,7 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 		return err
 	}
 	// The owner existed before the record was read, so a consistent read that does not find it proves its deletion.
-	mayBeOrphaned := (record.PerAgent != nil && !hasSet) || (record.Set().UID == "" && record.Existed)
-	if mayBeOrphaned {
+	if goesWithUnit := record.Set().UID == "" && record.Existed; goesWithUnit {
 		if unit, err := r.unitOf(ctx, record.Owner); unit != nil || err != nil {
 			return err
 		}
@@ -84,6 +83,10 @@ func (d *Keeper) unitOf(ctx context.Context, owner agentapi.DataOwner) (kind.Ins
 // orderRemoval marks the directories of a deleted unit. It spares those that an idle unit had before a restore: the unit may have been
 // claimed after the backup, and its set has then deleted it by mistake.
 func (r *dataController) orderRemoval(ctx context.Context, record *dataRecord) error {
+	if stays, err := r.outlivesSet(ctx, record); stays || err != nil {
+		record.Existed = false
+		return err
+	}
 	e, err := r.records.readDataEpoch(ctx)
 	if err != nil {
 		return err
@@ -96,10 +99,10 @@ func (r *dataController) orderRemoval(ctx context.Context, record *dataRecord) e
 	return nil
 }
 
-// exceedsListing reports whether a member's record is dropped once its set is gone. A tenant could otherwise multiply records by deleting
-// sets. The data stays, and its agent reports it again when the listing has space.
+// exceedsListing reports whether the record of a set's data is dropped once the set is gone. A tenant could otherwise multiply records
+// by deleting sets. The data stays, and its agent reports it again when the listing has space.
 func (r *dataController) exceedsListing(record *dataRecord) bool {
-	return record.Owner.Member && !slices.ContainsFunc(record.Copies, func(c agentapi.DataCopy) bool {
+	return (record.Owner.Member || record.PerAgent != nil) && !slices.ContainsFunc(record.Copies, func(c agentapi.DataCopy) bool {
 		return c.Remove || len(r.records.indexedData(r.records.dataByAgent(), c.Agent)) <= agentapi.MaxReportedData
 	})
 }

@@ -76,7 +76,7 @@ func (p *Records) dataReportsPrefix() string {
 func (p *Records) readDataEpoch(ctx context.Context) (e dataEpoch, _ error) {
 	cluster := p.RestoredCluster()
 	if cluster == 0 {
-		return dataEpoch{Settled: true}, nil
+		return dataEpoch{Settled: true, newest: p.Store.Position().Revision}, nil
 	}
 	kv, _, err := p.Store.Get(ctx, p.dataEpochKey())
 	if json.Unmarshal(kv.Value, &e) != nil || e.Cluster != cluster {
@@ -186,8 +186,8 @@ func (p *Records) unheardAgents(ctx context.Context, agents []kind.Instance, e *
 	return names, nil
 }
 
-// mayHaveOtherData returns why a unit must not get new data yet. After a restore, a machine may have data that the unit's record lacks,
-// even if the unit is new: an earlier unit with its name may have been created after the backup.
+// mayHaveOtherData returns why a unit must not get new data yet: there are orphans, or there may be. After a restore, a machine may have
+// data that the unit's record lacks, even if the unit is new: an earlier unit with its name may have been created after the backup.
 func (d *Keeper) mayHaveOtherData(ctx context.Context, unit kind.Instance, record *dataRecord) (dataAccess, error) {
 	e, err := d.records.readDataEpoch(ctx)
 	if err != nil || (record.Current() == nil && mayStartEmpty(unit)) {
@@ -207,7 +207,7 @@ func (d *Keeper) mayHaveOtherData(ctx context.Context, unit kind.Instance, recor
 	if len(unheard) > 0 { // they may have later data than any orphan
 		return dataAccess{why: awaitingAgents(unheard)}, nil
 	}
-	orphans, err := d.orphansOf(ctx, &e, unit)
+	orphans, err := d.orphansOf(ctx, &e, unit, record)
 	if len(orphans) == 0 || err != nil {
 		return dataAccess{}, err
 	}

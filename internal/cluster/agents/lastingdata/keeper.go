@@ -63,12 +63,6 @@ func (d *Keeper) dataOwner(unit kind.Instance) agentapi.DataOwner {
 	return agentapi.DataOwnerOf(d.Units.String(), unit, set)
 }
 
-// dataPins reports whether a unit must stay with its data. An idle unit of a pool is as good as any new one.
-func (d *Keeper) dataPins(unit kind.Instance, needs *agent.Needs) bool {
-	pooled := d.InSet(unit) && agent.Index(unit) < 0 && !d.PerAgent(unit) && !d.dataOwner(unit).Member
-	return !pooled || needs.Busy || unit.GetLabels()[agentapi.ClaimLabel] != ""
-}
-
 // Pin makes a unit need the agent that has its data. If it needs another agent, the data controller keeps it waiting.
 func (d *Keeper) Pin(unit kind.Instance, needs *agent.Needs) {
 	if data := d.Status(unit).Data(); data != nil && d.dataPins(unit, needs) {
@@ -116,7 +110,10 @@ func (d *Keeper) Bind(ctx context.Context, unit kind.Instance, b *unitstatus.Bin
 	if access, err := d.moveAccess(ctx, record); access.why != "" || err != nil {
 		return nil, cmp.Or(err, errors.New(access.why))
 	}
-	next := agent.DataStatus{Set: s.Data().Set, Agent: b.Agent, Pinned: d.dataPins(unit, needs)}
+	next := agent.DataStatus{Set: s.Data().Set, Agent: b.Agent}
+	if next.Pinned, err = d.decidePin(ctx, unit, needs, record); err != nil {
+		return nil, err
+	}
 	if len(record.Copies) == 0 && d.PerAgent(unit) {
 		if next.Set, err = d.setOfNewData(ctx, unit, b.Agent); err != nil {
 			return nil, err

@@ -123,7 +123,7 @@ func ownerKeys(l *coordinationv1.Lease) []string {
 	if r == nil {
 		return nil
 	}
-	return []string{ownerKey(r.Owner.Resource, r.Owner.Namespace, cmp.Or(r.Set().Name, r.Owner.Name))}
+	return []string{ownerKey(r.Owner.Resource, r.Owner.Namespace, cmp.Or(r.SetName(), r.Owner.Name))}
 }
 
 // recordsNamed returns the cached records whose set or unit has the name of an object.

@@ -16,56 +16,67 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
 
-// A restore forgets the owners that were created after the backup. If one is created again, it has another UID, and would start empty
-// although data with its name exists. Only an operator knows whether that data is still wanted, so the unit waits until it is adopted or
-// given up.
+// An owner that is created again, after its deletion or a restore, has another UID. It would start empty although data with its name
+// exists. Only an operator knows whether that data is still wanted, so the unit waits until it is adopted or given up.
 
-// orphan is a directory whose owner a restore has lost.
+// orphan is a directory that has outlived its owner, or was imported.
 type orphan struct {
 	agentapi.DataDirectory
 	agent string
 }
 
-// orphanedBy reports whether a directory is from before a restore, and no unit has had it since.
-func orphanedBy(e *dataEpoch, r *agentapi.DataRecord, c agentapi.DataCopy) bool {
-	wasOwned := (r.Existed || r.PerAgent != nil) && !c.Stray
-	return !wasOwned && r.Intact(c) && e.precedes(c.Generation)
+// isOrphan reports whether a directory stays when another owner gets its name. That of a deleted unit is about to be removed.
+func isOrphan(r *agentapi.DataRecord, c agentapi.DataCopy) bool {
+	goesWithUnit := r.Existed && r.SetName() == "" && !c.Stray
+	return !goesWithUnit && r.Intact(c)
 }
 
-// orphansOf returns the orphans with the name of a unit, the latest last. For a perAgent set, those are on the unit's machine.
-func (d *Keeper) orphansOf(ctx context.Context, e *dataEpoch, unit kind.Instance) (orphans []orphan, _ error) {
-	if e.Cluster == 0 {
-		return nil, nil
-	}
+// orphansOf returns the orphans with the name of a unit, the latest last. For a perAgent set, those are on the unit's machine. It omits
+// those that precede a directory in the unit's own record, since the unit has already started without them.
+func (d *Keeper) orphansOf(ctx context.Context, e *dataEpoch, unit kind.Instance, own *dataRecord) (orphans []orphan, _ error) {
 	leases, err := d.namesakes(ctx, unit, e.newest)
-	own, site := d.dataOwner(unit), unit.GetAnnotations()[agentapi.AgentAnnotation]
+	if err != nil {
+		return nil, err
+	}
+	decided, site := own.GivenUp, unit.GetAnnotations()[agentapi.AgentAnnotation]
+	if current := own.Current(); current != nil {
+		decided = current.Generation
+	}
 	for _, lease := range leases {
 		r := agentapi.DataRecordOf(lease)
+		if r.Owner != own.Owner {
+			set, err := d.ReadSet(ctx, r.Owner.Namespace, r.Set().Name, r.Set().UID)
+			if err != nil {
+				return nil, err
+			} else if set != nil { // it retains the data for a later member
+				continue
+			}
+		}
 		for _, c := range r.Copies {
-			isOwn := r.Owner == own && !c.Stray
-			isOrphan := !isOwn && orphanedBy(e, r, c)
-			if isOrphan && (!d.PerAgent(unit) || c.Agent == site) {
+			isOwn := r.Owner == own.Owner && !c.Stray
+			isUndecided := !isOwn && c.Generation > decided && isOrphan(r, c)
+			if isUndecided && (!d.PerAgent(unit) || c.Agent == site) {
 				dir := agentapi.DataDirectory{Owner: r.Owner, Generation: c.Generation}
 				orphans = append(orphans, orphan{DataDirectory: dir, agent: c.Agent})
 			}
 		}
 	}
 	slices.SortFunc(orphans, func(a, b orphan) int { return cmp.Compare(a.Generation, b.Generation) })
-	return orphans, err
+	return orphans, nil
 }
 
-// namesakes returns the records with the name of a unit, or of its perAgent set, as of a revision or later.
+// namesakes returns the records with the name of a unit or of its set, as of a revision or later.
 func (d *Keeper) namesakes(ctx context.Context, unit kind.Instance, revision int64) (records []*coordinationv1.Lease, _ error) {
 	if err := d.records.awaitCache(ctx, revision); err != nil {
 		return nil, err
 	}
 	if !d.PerAgent(unit) {
-		return d.records.indexedData(d.dataByUnit(), controller.KeyOf(unit).String()), nil
+		return slices.Concat(d.records.indexedData(d.dataByUnit(), controller.KeyOf(unit).String()), d.unnumbered(unit)), nil
 	}
 	set, site := controller.OwnerOf(unit), unit.GetAnnotations()[agentapi.AgentAnnotation]
 	for _, lease := range d.records.indexedData(d.records.dataByAgent(), site) {
 		r := agentapi.DataRecordOf(lease)
-		hasName := r.Owner.Resource == d.Units.String() && r.Owner.Namespace == unit.GetNamespace() && r.Set().Name == set.Name
+		hasName := r.Owner.Resource == d.Units.String() && r.Owner.Namespace == unit.GetNamespace() && r.SetName() == set.Name
 		if hasName && r.Set().UID != set.UID {
 			records = append(records, lease)
 		}
@@ -83,24 +94,44 @@ func (d *Keeper) namesakes(ctx context.Context, unit kind.Instance, revision int
 	return records, nil
 }
 
-// hasOrphans reports whether the cache has an orphan with the name of a unit or a set.
-func (d *Keeper) hasOrphans(ctx context.Context, obj kind.Instance) bool {
-	e, err := d.records.readDataEpoch(ctx)
-	return err == nil && slices.ContainsFunc(d.recordsNamed(obj), func(lease *coordinationv1.Lease) bool {
-		r := agentapi.DataRecordOf(lease)
-		return slices.ContainsFunc(r.Copies, func(c agentapi.DataCopy) bool { return orphanedBy(&e, r, c) })
-	})
+// unnumbered returns for a member of an ordered set the records of earlier sets with its set's name that were not ordered. Any member may
+// adopt their directories.
+func (d *Keeper) unnumbered(unit kind.Instance) (records []*coordinationv1.Lease) {
+	if setOfMember(unit) == "" {
+		return nil
+	}
+	key := ownerKey(d.Units.String(), unit.GetNamespace(), agentapi.SetOfName(unit.GetName()))
+	for _, lease := range d.records.indexedData(d.records.dataByName(), key) {
+		if r := agentapi.DataRecordOf(lease); r.PerAgent != nil || r.ReplicaOf != nil {
+			records = append(records, lease)
+		}
+	}
+	return records
 }
 
 // describeOrphans asks for the decision about the latest of some orphans.
 func (d *Keeper) describeOrphans(unit kind.Instance, orphans []orphan) string {
 	latest := orphans[len(orphans)-1]
-	giveUp := fmt.Sprintf("data give-up %s/%s", d.Units.Singular, unit.GetName())
-	if namespace := unit.GetNamespace(); namespace != "" {
-		giveUp += " -n " + namespace
+	adoption := "data adopt " + latest.Name()
+	if latest.Owner.Name != unit.GetName() && !d.PerAgent(unit) {
+		adoption += " --to " + unit.GetName()
 	}
-	return fmt.Sprintf("the control plane was restored, and %s %s has data with the unit's name that nothing owns; "+
-		"run %q to use that, or %q to start empty", d.Kind.Name, latest.agent, "data adopt "+latest.Name(), giveUp)
+	text := fmt.Sprintf("%s %s has data with the unit's name that nothing owns; run %q to use that, or %q to start empty",
+		d.Kind.Name, latest.agent, adoption, dataCommand("give-up", d.Units, unit.GetNamespace(), unit.GetName()))
+	if d.PerAgent(unit) || (d.InSet(unit) && setOfMember(unit) != "") {
+		text += "; for the whole set, run " + d.setCommands(unit.GetNamespace(), controller.OwnerOf(unit).Name)
+	}
+	return text
+}
+
+// setCommands names the two commands that decide about the earlier data of a set.
+func (d *Keeper) setCommands(namespace, name string) string {
+	sets := d.Sets.Kind()
+	return fmt.Sprintf("%q or %q", dataCommand("adopt", sets, namespace, name), dataCommand("give-up", sets, namespace, name))
+}
+
+func dataCommand(verb string, k *kind.Kind, namespace, name string) string {
+	return strings.TrimSuffix(fmt.Sprintf("data %s %s/%s -n %s", verb, k.Singular, name, namespace), " -n ")
 }
 
 // mayStartEmpty reports whether a unit has been ordered to start empty, although it has had no directory to give up.
@@ -138,13 +169,18 @@ func (d *Keeper) giveUpOrphans(ctx context.Context, unit kind.Instance, own *dat
 	if err != nil {
 		return err
 	}
-	orphans, err := d.orphansOf(ctx, &e, unit)
+	orphans, err := d.orphansOf(ctx, &e, unit, own)
 	if err != nil {
 		return err
 	}
 	for _, o := range orphans {
 		if o.Owner == own.Owner {
 			own.GivenUp = max(own.GivenUp, o.Generation)
+			continue
+		}
+		if user, err := d.unitOf(ctx, o.Owner); err != nil {
+			return err
+		} else if user != nil && !d.InSet(user) { // the deletion of its set has left it running, and the order does not name it
 			continue
 		}
 		record, err := d.records.readData(ctx, o.Owner)
