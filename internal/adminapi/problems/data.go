@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -71,7 +73,15 @@ func undecidedData(unit adminapi.ProblemObject, data *agent.DataStatus) finding 
 	why, commands, _ := strings.Cut(data.Unavailable, "; ")
 	f := found(DataUndecided, unit, "it waits for a decision: "+why)
 	f.Remedy = cmp.Or(commands, f.Remedy)
-	return f.listed("units that wait for a decision about their data after the restore", describe(unit))
+	return f.listed("units that wait for a decision about their data", describe(unit))
+}
+
+// dataInReplicas returns the finding for a set that has the condition of that name.
+func dataInReplicas(set adminapi.ProblemObject, c *metav1.Condition) finding {
+	why, remedy, _ := strings.Cut(c.Message, "; ")
+	f := found(DataInReplicas, set, why)
+	f.Remedy = cmp.Or(remedy, f.Remedy)
+	return f.listed("sets that have lasting data, but only replicas", describe(set))
 }
 
 func unownedData(o *dataOwnership, c agentapi.DataCopy) finding {
@@ -85,6 +95,12 @@ func unownedData(o *dataOwnership, c agentapi.DataCopy) finding {
 	if o.shadowed && !isImported && o.record.Intact(c) {
 		f.Message += ", and the unit that now has the name has started without it"
 		entry += " beside a new directory with that name"
+	}
+	if c.Generation <= o.record.GivenUp && o.record.Current() != nil && !c.Missing { // as when a lost machine returns after a recovery
+		f.Message += ", which may have writes that the unit's present directory lacks"
+		f.Remedy = `"data export ID" saves a directory that was replaced, and "data adopt ID" returns its unit to it; ` +
+			`"data remove" it only if you do not need its last writes`
+		entry += ", which may have writes that its unit lacks now"
 	}
 	return f.listed("data that nothing owns", entry)
 }

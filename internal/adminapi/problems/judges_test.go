@@ -238,6 +238,14 @@ func TestTheDirectoryThatAnIdleUnitLeavesIsNoProblem(t *testing.T) {
 	require.Equal(t, DataUnowned, verdict(judgeData(o)))
 }
 
+func TestTheDirectoryOfAMachineThatHasReturnedMayHaveLaterWrites(t *testing.T) {
+	copies := []agentapi.DataCopy{{Generation: 1, Agent: "a", Stray: true}, {Generation: 2, Agent: "b"}}
+	o := &dataOwnership{record: &agentapi.DataRecord{GivenUp: 1, Copies: copies}, holders: agentapi.DataHolders{HasUnit: true}}
+	f := judgeData(o)[0]
+	require.Contains(t, f.Entry, "may have writes")
+	require.Contains(t, f.Remedy, "data export")
+}
+
 func TestTheErrorAboutASecretIsNotShown(t *testing.T) {
 	trouble := controller.Trouble{Controller: "c", Kind: kind.Secret.Kind(), Key: controller.Key{Name: "s"}, Err: ErrNotKept}
 	f := judgeTroubles([]controller.Trouble{trouble}, "")[0]

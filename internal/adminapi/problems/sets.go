@@ -26,6 +26,9 @@ func judgeSet(object adminapi.ProblemObject, set *anySet, units func() []*agent.
 	if set.Spec.Completions != nil && !meta.IsStatusConditionTrue(conditions, agentapi.ReplicaFailure) {
 		return nil // an array's result is never a problem of the cluster
 	}
+	if c := meta.FindStatusCondition(conditions, agentapi.DataInReplicas); c != nil {
+		all = append(all, dataInReplicas(object, c))
+	}
 	ready := meta.FindStatusCondition(conditions, agentapi.Ready)
 	isUnready := ready != nil && ready.Status == metav1.ConditionFalse && ready.ObservedGeneration == set.Generation
 	if servesNothing(set) {

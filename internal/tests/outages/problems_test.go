@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -72,6 +73,7 @@ var remedies = []struct {
 	{cause: problems.DataDelayed, quote: `"explain"`, provoke: pinAwayFromData},
 	{cause: problems.DataUnowned, quote: `"data remove"`, provoke: abandonData},
 	{cause: problems.DataUndecided, quote: `"data give-up app/db -n default"`, provoke: restoreWithoutUnit},
+	{cause: problems.DataInReplicas, quote: agentapi.DisposableDataAnnotation, provoke: keepDataInReplicas},
 	{cause: problems.AgentUnreported, quote: "start the agent", provoke: restoreWithoutAgent},
 	{cause: problems.RunHeld, quote: "apply the templates", provoke: restoreOldTemplate},
 	{cause: problems.StartHeld, quote: "if that lasts", provoke: restoreOldTemplate},

@@ -285,6 +285,24 @@ func restoreWithoutUnit(s *scene) func() {
 	}
 }
 
+// keepDataInReplicas has an application whose units ask for data, although their template does not show that.
+func keepDataInReplicas(s *scene) func() {
+	cfg := platformConfig()
+	cfg.Agents[0].Runs[0] = agent.Units[*app]{Kind: apps, Sets: appSets.Kind(), Needs: func(a *app) agent.Needs {
+		return agent.Needs{Data: agent.Data{Keep: !strings.HasSuffix(a.Name, "-xxxxx")}}
+	}}
+	s.fleet = agenttest.New(s.t, cfg)
+	s.fleet.AddAgent(steadyAgent("a"))
+	s.applySet(func(*setSpec) {})
+	return func() {
+		_, err := client.For(s.client(), appSets).Mutate(s.t.Context(), "default", "web", func(set *agent.Set[agent.Needs]) error {
+			set.Annotations = map[string]string{agentapi.DisposableDataAnnotation: "true"}
+			return nil
+		})
+		s.must(err)
+	}
+}
+
 func restoreWithoutAgent(s *scene) func() {
 	a := s.startFleet(steadyAgent("a"))
 	s.fleet.AddAgent(steadyAgent("b"))
