@@ -99,8 +99,7 @@ func TestDrainNamesTheDataThatHasNoUnit(t *testing.T) {
 
 	admin.pipe(fmt.Sprintf(manifest, 0), "apply").succeeds(t)
 	admin.patch(tasks.Kind(), "db-0", `{"metadata":{"finalizers":null}}`)
-	require.Equal(t, "box/a is drained\n", drain.succeeds(t))
-	require.Contains(t, drain.stderr.String(), "Warning: a still has the lasting data of tasks default/db-0 (Retained)")
+	drain.fails(t, 1, "a still has the lasting data of tasks default/db-0 (Retained)")
 
 	knowingSets := func(line string) string {
 		return start(t, withPools(), "", strings.Fields(line+" --kubeconfig "+admin.kubeconfig)...).succeeds(t)
@@ -164,7 +163,9 @@ func TestDrainKeepsTheDataOfAPerAgentUnit(t *testing.T) {
 	id := strings.Fields(admin.do("data list"))[5]
 
 	for _, line := range []string{"drain a", "drain a --force --yes"} {
-		drain := start(t, withPools(), "", strings.Fields(line+" --kubeconfig "+admin.kubeconfig)...)
+		args := strings.Fields(line + " --kubeconfig " + admin.kubeconfig)
+		start(t, withPools(), "", args...).fails(t, 1, "if you keep its disk, pass --leave-data")
+		drain := start(t, withPools(), "", append(args, "--leave-data")...)
 		require.Equal(t, "box/a is drained\n", drain.succeeds(t))
 		require.Contains(t, drain.stderr.String(), "Warning: a still has the lasting data of tasks default/logs-")
 		admin.do("uncordon a")
@@ -199,12 +200,8 @@ func TestAdoptData(t *testing.T) {
 		require.EventuallyWithT(t, func(t *assert.CollectT) { require.FileExists(t, path) }, patience, patience/600)
 	}
 	const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: %s}, spec: {%s, template: {spec: {cpus: 1}}}}`
-	apply := func(name, spec string) string {
-		p := admin.pipe(fmt.Sprintf(manifest, name, spec), "apply")
-		p.succeeds(t)
-		return p.stderr.String()
-	}
-	require.NotContains(t, apply("db", "ordered: true, replicas: 2"), "data adopt")
+	apply := func(name, spec string) { admin.pipe(fmt.Sprintf(manifest, name, spec), "apply").succeeds(t) }
+	apply("db", "ordered: true, replicas: 2")
 	for _, name := range []string{"db-0", "db-1"} {
 		require.NoError(t, os.WriteFile(file(name, name), nil, 0o600))
 	}
@@ -212,13 +209,15 @@ func TestAdoptData(t *testing.T) {
 	command(adopt).fails(t, 1, "belongs to tasks default/db-0")
 	deletion := command("delete pool db --cascade foreground")
 	deletion.succeeds(t)
-	require.Contains(t, deletion.stderr.String(), adopt)
+	require.Contains(t, deletion.stderr.String(), "data adopt pool/db -n default")
 	command(adopt).fails(t, 1, "create it or its set first")
 	command(adopt+" --to other").fails(t, 2, "--to takes one ID")
 
-	require.Contains(t, apply("db", "ordered: true, replicas: 1"), adopt)
+	apply("db", "ordered: true, replicas: 1")
+	admin.until("get task db-0 -o yaml", "DataUndecided")
+	admin.do("data give-up db-0 --yes")
 	awaitID("db-0", "Owned")
-	command(adopt+" "+awaitID("db-0", "Unowned")).fails(t, 1, "would get two directories")
+	command(adopt+" "+awaitID("db-0", "GivenUp")).fails(t, 1, "would get two directories")
 	command(adopt + " --yes").succeeds(t) // one member runs on new data, and the other has no unit
 	awaitFile("db-0", "db-0")
 	apply("db", "ordered: true, replicas: 2")
@@ -253,11 +252,11 @@ func TestAdoptTheDataOfAnOrphan(t *testing.T) {
 	command := func(line string) *process {
 		return start(t, app, "", strings.Fields(line+" --kubeconfig "+admin.kubeconfig)...)
 	}
-	create := func(generation string) (unit string) {
+	create := func(generation, state string) (unit string) {
 		const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: kv},
   spec: {perAgent: true, template: {metadata: {labels: {generation: %s}}, spec: {cpus: 1}}}}`
 		admin.pipe(fmt.Sprintf(manifest, generation), "apply").succeeds(t)
-		admin.until("get tasks -o yaml -l generation="+generation, "created: true")
+		admin.until("get tasks -o yaml -l generation="+generation, state)
 		return regexp.MustCompile(`kv-\w+`).FindString(admin.do("get tasks -l generation=%s", generation))
 	}
 	deleteSet := func(cascade string) (warnings string) {
@@ -265,19 +264,19 @@ func TestAdoptTheDataOfAnOrphan(t *testing.T) {
 		p.succeeds(t)
 		return p.stderr.String()
 	}
-	orphan := create("first")
+	orphan := create("first", "created: true")
 	admin.until("logs "+orphan, "three\n")
 	id := strings.Fields(admin.do("data list"))[5]
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "data", id, "files", "keys"), nil, 0o600))
 	const advice = `; to use a copy that you have put on another machine, name that with --agent; ` +
 		`to take it from its owner: run "data give-up" for that first` // a deletion would destroy the data
 	command("data adopt "+id).fails(t, 1, orphan+advice)
-	command("data remove "+id).fails(t, 1, orphan+": delete its set, which removes the set's data from every machine")
+	command("data remove "+id).fails(t, 1, orphan+": delete its set, or")
 
 	warnings := deleteSet("orphan")
 	require.Contains(t, warnings, "units keep their lasting data")
 	require.NotContains(t, warnings, "removed")
-	heir := create("second")
+	heir := create("second", "DataUndecided")
 	command("data adopt "+id).fails(t, 1, orphan+advice)
 	command("data remove "+id).fails(t, 1, orphan+": delete that")
 
@@ -290,5 +289,5 @@ func TestAdoptTheDataOfAnOrphan(t *testing.T) {
 		require.FileExists(t, filepath.Join(dir, "data", newID, "files", "keys"))
 	}, patience, patience/600)
 	require.Regexp(t, newID+" +a +tasks default/"+heir+" +Owned", command("data list").succeeds(t))
-	require.Contains(t, deleteSet("background"), "is removed with its units")
+	require.Contains(t, deleteSet("background"), "the set's lasting data stays")
 }

@@ -51,10 +51,11 @@ func TestDrainWithMoveData(t *testing.T) {
 	drain.fails(t, 1, `a still has the lasting data of tasks default/kv-0 (Retained), for which there is no unit to place: `+
 		`run "drain a --move-data --to AGENT"`)
 	require.Contains(t, drain.stderr.String(), "tasks default/db: moved to b\n")
-	require.Contains(t, drain.stderr.String(), "Warning: a still has the lasting data of tasks default/old (Unowned), which does not move")
+	require.Contains(t, drain.stderr.String(), "and that of tasks default/old (Unowned), which does not move")
 	s.until("logs db", `start 2 reads "hello", new: false`)
 
-	drain = s.drain("a --move-data --to b")
+	s.drain("a --move-data --to b").fails(t, 1, "a still has the lasting data of tasks default/old (Unowned)")
+	drain = s.drain("a --move-data --leave-data")
 	require.Equal(t, "box/a is drained\n", drain.succeeds(t))
 	require.NotContains(t, drain.stderr.String(), "GivenUp")
 	box, err := client.For(s.client(), boxes).Get(t.Context(), "", "a")

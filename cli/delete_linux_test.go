@@ -43,7 +43,9 @@ func TestDeleteCanBeCanceledBeforeItDestroysData(t *testing.T) {
 	admin := startPoolsWithData(t)
 	run(t, "agent --name a --data-dir "+t.TempDir()+" "+admin.do("token create agent"))
 	const inSet = "tasks -l agent.keelson.dev/set="
-	for name, spec := range map[string]string{"logs": "perAgent: true", "db": "ordered: true", "idle": "replicas: 1"} {
+	for name, spec := range map[string]string{
+		"logs": "perAgent: true", "db": "ordered: true", "idle": "spare: {units: 1, max: 1}", "batch": "completions: 1",
+	} {
 		const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: %s}, spec: {%s, template: {spec: {cpus: 1}}}}`
 		admin.pipe(fmt.Sprintf(manifest, name, spec), "apply").succeeds(t)
 		admin.until("get -o yaml "+inSet+name, "created: true")
@@ -54,9 +56,9 @@ func TestDeleteCanBeCanceledBeforeItDestroysData(t *testing.T) {
 		admin.until("get -o yaml task "+name, "created: true")
 	}
 
-	const warning, all = "removes the lasting data of ", `task default/logs-\w+, task default/one, task default/three, task default/two`
+	const warning, all = "removes the lasting data of ", `task default/batch-0, task default/one, task default/three, task default/two`
 	for arguments, units := range map[string]string{
-		"pools --all":       `task default/logs-\w+`,
+		"pools --all":       "task default/batch-0",
 		"task db-0 one":     "task default/one",
 		"namespace default": all,
 	} {
@@ -68,7 +70,8 @@ func TestDeleteCanBeCanceledBeforeItDestroysData(t *testing.T) {
 
 	unattended := admin.deleteAtTerminal("task one --wait=false --timeout 9s") // the delay does not count
 	for _, arguments := range []string{
-		"task two --dry-run=server", "task two --yes", "pool db idle", "pool logs --cascade orphan", "task absent --ignore-not-found",
+		"task two --dry-run=server", "task two --yes", "pool db idle logs", "pool batch --cascade orphan",
+		"task absent --ignore-not-found",
 	} {
 		p := admin.deleteAtTerminal(arguments)
 		p.succeeds(t)

@@ -60,14 +60,15 @@ func (p *Program) dataList() *cobra.Command {
 }
 
 func (p *Program) dataGiveUp() *cobra.Command {
-	kinds := p.unitKinds("")
+	kinds := slices.Concat(p.unitKinds(""), p.setKinds())
 	cmd := &cobra.Command{
 		Use:   "give-up [KIND/]NAME",
 		Short: "Let a unit start on any agent with an empty directory",
 		Long: `Stop a unit, and let it start on any agent with an empty directory.
 The old one stays on its machine, and is not used again unless you adopt it.
 Unlike the unit's own time to give up, this does not check the other members of its set.
-After a restore, this also starts a unit that waits beside unowned data with its name.`,
+This also starts a unit that waits beside unowned data with its name.
+For an ordered or perAgent set, it gives up all unowned data with the set's name, and none that the set has.`,
 		Example: p.example("$0 data give-up " + singular(kinds[0]) + "/db-1"),
 		Args:    arguments(1, 1),
 	}
@@ -76,6 +77,13 @@ After a restore, this also starts a unit that waits beside unowned data with its
 		k, name, err := findObject(kinds, args[0])
 		if err != nil {
 			return err
+		}
+		if slices.Contains(p.setKinds(), k) {
+			earlier, err := r.readSetData(ctx, k, name)
+			if err != nil {
+				return err
+			}
+			return earlier.giveUp(ctx)
 		}
 		statusOf, err := agentapi.LocateStatus[agent.UnitStatus](k.GoType())
 		if err != nil {
@@ -91,7 +99,7 @@ After a restore, this also starts a unit that waits beside unowned data with its
 		case data != nil && data.Created:
 			what = "its data on " + data.Agent
 		case data != nil && data.Generation == 0 && data.Unavailable != "":
-			what = "the data that its name had before the restore"
+			what = "the earlier data with its name"
 		default:
 			return fmt.Errorf("%s has no lasting data", describe(k, unit))
 		}
@@ -141,15 +149,20 @@ If a machine's object was deleted, or another machine has its name, the director
 		}
 
 		for _, id := range ids {
-			if r.timer != nil && r.timer.Stop() { // the timeout is for each directory
-				r.timer.Reset(r.timeout)
-			}
+			r.renewTimeout()
 			if err := retryIfStale(func() error { return r.orderRemoval(ctx, id, gone[id]) }); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+// renewTimeout is for a command whose timeout applies to each directory.
+func (r *remote) renewTimeout() {
+	if r.timer != nil && r.timer.Stop() {
+		r.timer.Reset(r.timeout)
+	}
 }
 
 // orderRemoval reads the directory again, since its owner or its machine may have returned after the user was asked. keepFiles means that
@@ -220,9 +233,11 @@ func unusedData(dirs []dataDirectory, id string) (dataDirectory, error) {
 func (d dataDirectory) removalAdvice() string {
 	remedy := "delete that, which removes the data"
 	switch {
+	case agentapi.DataRecordOf(d.lease).Set().UID == "":
 	case d.standalone:
+		remedy = "delete that"
 	case d.perAgent:
-		remedy = "delete its set, which removes the set's data from every machine"
+		remedy = "delete its set"
 	case d.Owner.Member:
 		remedy = "scale down or delete its set"
 	}

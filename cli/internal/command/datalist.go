@@ -30,6 +30,7 @@ type dataDirectory struct {
 	machine    string
 	perAgent   bool
 	standalone bool // its unit exists and has no set, as after a deletion with --cascade orphan
+	doomed     bool // its unit was deleted, so its removal is about to be ordered
 	lease      *coordinationv1.Lease
 }
 
@@ -84,11 +85,15 @@ func directoriesOf(record *agentapi.DataRecord, lease *coordinationv1.Lease, own
 	data, hasUnit := owners.units[record.Owner]
 	_, hasSet := owners.replicas[record.Set().UID]
 	holders := agentapi.DataHolders{HasUnit: hasUnit, HasSet: hasSet, Replicas: owners.replicas[record.Owner.UID]}
+	goesWithUnit := record.Existed && record.Set().UID == ""
+	if goesWithUnit && record.ReplicaOf != nil {
+		_, goesWithUnit = owners.replicas[record.ReplicaOf.UID]
+	}
 	for _, c := range record.Copies {
 		id := agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation}.Name()
 		d := dataDirectory{ID: id, Agent: c.Agent, Owner: record.Owner, generation: c.Generation, lease: lease}
 		d.machine, d.perAgent = c.Machine, record.PerAgent != nil || record.Claimed || owners.perAgent[record.Owner.UID]
-		d.standalone = owners.standalone[record.Owner]
+		d.standalone, d.doomed = owners.standalone[record.Owner], goesWithUnit && !hasUnit && !c.Stray
 		if d.State = record.StateOf(c, holders); d.State == agentapi.DataOwned || d.State == agentapi.DataMissing {
 			d.Unavailable, d.Reason = data.Unavailable, data.Reason
 		}

@@ -31,17 +31,19 @@ func (p *Program) drainCommand() *cobra.Command {
 Work that is busy, or that a disruption budget protects, moves when that allows it.
 Work that can run only on this agent holds up the drain. Work that no other agent can take is listed first.
 With --move-data, units with lasting data first move to other machines with it, three at a time, while the agent is cordoned.
-If you interrupt that, the moves that are under way are canceled, and those units start again where they were.`,
+If you interrupt that, the moves that are under way are canceled, and those units start again where they were.
+The command fails if lasting data is left on the machine in the end, unless you pass --leave-data.`,
 		Example: p.example("$0 drain rack-1 --timeout 10m"),
 		Args:    arguments(1, 1),
 	}
 	force := cmd.Flags().Bool("force", false, "also stop work that is busy, protected or pinned to the agent")
-	var yes, moveData bool
+	var yes, moveData, leaveData bool
 	var to string
 	cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) {
 		f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --force")
 		if len(p.declaredKinds()) > 0 {
 			f.BoolVar(&moveData, "move-data", false, "move units with their lasting data, also those that are not running")
+			f.BoolVar(&leaveData, "leave-data", false, "succeed although lasting data stays on the machine, because you keep its disk")
 			f.StringVar(&to, "to", "", "the `name` of the machine that gets all data of --move-data; without it, the scheduler chooses")
 		}
 	})
@@ -93,7 +95,7 @@ If you interrupt that, the moves that are under way are canceled, and those unit
 			r.note(`%s/%s keeps draining, and its sleeping units cannot wake there: "uncordon %s" ends that`, singular(k), name, args[0])
 			return err
 		}
-		if err := r.noteRemainingData(ctx, pool, name, moveData); err != nil {
+		if err := r.checkRemainingData(ctx, pool, name, moveData, leaveData); err != nil {
 			return err
 		}
 		return r.done("%s/%s is drained", singular(k), name)

@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/datacopy"
@@ -22,14 +25,12 @@ func (r *remote) dataOn(ctx context.Context, pool controlplane.Agents, agentName
 	if apierrors.IsForbidden(err) {
 		return nil, nil
 	}
-	return slices.DeleteFunc(dirs, func(d dataDirectory) bool {
-		return d.Agent != agentName || !d.isOnlyCopy() || !d.isIn(pool)
-	}), err
+	return slices.DeleteFunc(dirs, func(d dataDirectory) bool { return !d.isOnlyCopyOn(pool, agentName) }), err
 }
 
-func (d dataDirectory) isOnlyCopy() bool {
+func (d dataDirectory) isOnlyCopyOn(pool controlplane.Agents, agentName string) bool {
 	record := agentapi.DataRecordOf(d.lease)
-	return record.IsOnlyCopy(*record.Find(d.generation))
+	return d.Agent == agentName && d.isIn(pool) && record.IsOnlyCopy(*record.Find(d.generation))
 }
 
 // isIn reports whether the directory's owner is of a kind that a pool runs.
@@ -56,7 +57,7 @@ func (d dataDirectory) movesInDrain() bool {
 
 // notePinnedData tells the user how to proceed before a drain waits for units with data.
 func (r *remote) notePinnedData(ctx context.Context, pool controlplane.Agents, agentName string) {
-	dirs, _ := r.dataOn(ctx, pool, agentName) // noteRemainingData reports the error
+	dirs, _ := r.dataOn(ctx, pool, agentName) // checkRemainingData reports the error
 	var owners []string
 	for _, d := range dirs {
 		if d.State == agentapi.DataOwned && d.movesInDrain() {
@@ -83,34 +84,86 @@ func (r *remote) moveAllData(ctx context.Context, pool controlplane.Agents, agen
 	return r.dataPool(pool).MoveAll(ctx, drain)
 }
 
-// noteRemainingData warns an operator who may be about to destroy a drained machine. After --move-data, it is an error if a set would
-// still need a directory.
-func (r *remote) noteRemainingData(ctx context.Context, pool controlplane.Agents, agentName string, moved bool) error {
-	dirs, err := r.dataOn(ctx, pool, agentName)
-	if err != nil && moved {
-		return fmt.Errorf("cannot tell whether %s still has lasting data: %w", agentName, err)
-	} else if err != nil {
+// checkRemainingData fails if the destruction of a drained machine would lose data that was neither given up nor is disposable. With leave,
+// it only names that data.
+func (r *remote) checkRemainingData(ctx context.Context, pool controlplane.Agents, agentName string, moved, leave bool) error {
+	left, err := r.remainingData(ctx, pool, agentName)
+	switch {
+	case err != nil && leave:
 		r.note("Warning: cannot tell whether %s still has lasting data: %v", agentName, err)
+		return nil
+	case err != nil:
+		return fmt.Errorf("cannot tell whether %s still has lasting data: %w", agentName, err)
+	case leave:
+		left = remainingData{dispensable: slices.Concat(left.movable, left.fixed, left.dispensable)}
 	}
-	var movable, others []string
+	if len(left.dispensable) > 0 {
+		r.note(`Warning: %s still has the lasting data of %s: see "data list" before you destroy the machine`,
+			agentName, abbreviate(left.dispensable))
+	}
+
+	var clauses []string
+	if len(left.movable) > 0 {
+		advice := fmt.Sprintf(`: run "drain %s --move-data --to AGENT", or "data remove"`, agentName)
+		if moved {
+			advice = ", for which there is no unit to place" + advice
+		}
+		clauses = append(clauses, abbreviate(left.movable)+advice)
+	}
+	if len(left.fixed) > 0 {
+		const advice = `, which does not move: "data export" what you need, and "data remove" or "data give-up" the rest`
+		clauses = append(clauses, abbreviate(left.fixed)+advice)
+	}
+	if len(clauses) == 0 {
+		return nil
+	}
+	const text = "nothing runs on %[1]s, but %[1]s still has the lasting data of %[2]s; if you keep its disk, pass --leave-data"
+	return fmt.Errorf(text, agentName, strings.Join(clauses, "; and that of "))
+}
+
+// remainingData describes the directories on a drained machine.
+type remainingData struct{ movable, fixed, dispensable []string }
+
+func (r *remote) remainingData(ctx context.Context, pool controlplane.Agents, agentName string) (left remainingData, _ error) {
+	if len(pool.Runs) == 0 {
+		return left, nil
+	}
+	dirs, err := r.dataDirectories(ctx)
+	if apierrors.IsForbidden(err) {
+		return r.pinnedData(ctx, pool, agentName)
+	}
 	for _, d := range dirs {
-		if owner := fmt.Sprintf("%s (%s)", d.describeOwner(), d.State); d.movesInDrain() {
-			movable = append(movable, owner)
-		} else {
-			others = append(others, owner)
+		record, owner := agentapi.DataRecordOf(d.lease), fmt.Sprintf("%s (%s)", d.describeOwner(), d.State)
+		isDisposable := record.Idle && d.State == agentapi.DataOwned
+		switch {
+		case !d.isOnlyCopyOn(pool, agentName):
+		case d.State == agentapi.DataGivenUp || d.doomed || isDisposable:
+			left.dispensable = append(left.dispensable, owner)
+		case d.movesInDrain():
+			left.movable = append(left.movable, owner)
+		default:
+			left.fixed = append(left.fixed, owner)
 		}
 	}
-	const stays = "%s still has the lasting data of %s"
-	if len(others) > 0 {
-		const advice = `, which does not move: see "data list", and "data export" what you need before you destroy the machine`
-		r.note("Warning: "+stays+advice, agentName, abbreviate(others))
+	return left, err
+}
+
+// pinnedData is remainingData for a user who may not list directories. The units show those that they have.
+func (r *remote) pinnedData(ctx context.Context, pool controlplane.Agents, agentName string) (left remainingData, _ error) {
+	for _, declared := range pool.Runs {
+		units, err := r.listUnits(ctx, declared.Untyped(), client.Fields(fields.OneTermEqualSelector(agentapi.PinnedField, "true")))
+		if err != nil {
+			return left, err
+		}
+		for _, u := range units {
+			switch owner := describe(u.declared.Kind.Kind(), u.object); {
+			case u.dataAgent() != agentName || !u.status.Data().Created:
+			case u.perAgent():
+				left.fixed = append(left.fixed, owner)
+			default:
+				left.movable = append(left.movable, owner)
+			}
+		}
 	}
-	const advice = `: run "drain %[1]s --move-data --to AGENT" before you destroy the machine`
-	switch {
-	case len(movable) > 0 && moved:
-		return fmt.Errorf(stays+", for which there is no unit to place"+advice+`, or "data remove"`, agentName, abbreviate(movable))
-	case len(movable) > 0:
-		r.note("Warning: "+stays+advice, agentName, abbreviate(movable))
-	}
-	return nil
+	return left, nil
 }
