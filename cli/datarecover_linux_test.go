@@ -22,9 +22,11 @@ import (
 )
 
 const (
-	homes      = 50
-	backUp     = `restic backup --host $NAME --exclude "$PWD/restored" .`
-	restoreAll = "restic restore latest --host a --target $DATA_DIR/data/restored"
+	homes  = 50
+	backUp = "mkdir -pm 700 data && cd data &&\n" +
+		`  if ls | grep -qvx restored; then restic backup --host $NAME --exclude "$PWD/restored" .; fi`
+	forget     = "restic forget --keep-within 14d --prune"
+	restoreAll = "restic restore $SNAPSHOT --target $DATA_DIR/data/restored"
 )
 
 // homeSite has tasks that keep appending numbered lines with their name to the file "journal". It runs the commands of docs/data.md.
@@ -33,6 +35,8 @@ type homeSite struct {
 	app     cli.App
 	scratch string // has the repository, and the agents' data directories
 	writes  atomic.Int64
+
+	snapshot string // see chooseSnapshot
 }
 
 func newHomeSite(t *testing.T) *homeSite {
@@ -89,15 +93,22 @@ func (s *homeSite) onMachine(name, text string, env ...string) string {
 	cmd := exec.CommandContext(s.t.Context(), "sh", "-ec", string(command))
 	cmd.Env = append(env, "PATH="+os.Getenv("PATH"), "DATA_DIR="+filepath.Join(s.scratch, name), "RESTIC_PASSWORD=secret",
 		"RESTIC_REPOSITORY="+filepath.Join(s.scratch, "repository"), "RESTIC_CACHE_DIR="+filepath.Join(s.scratch, "cache"),
-		"TMPDIR="+s.scratch)
+		"TMPDIR="+s.scratch, "SNAPSHOT="+s.snapshot)
 	output, err := cmd.CombinedOutput()
 	require.NoError(s.t, err, "%s", output)
 	return string(output)
 }
 
+// chooseSnapshot lists the snapshots of the name a, of which there must be a certain number, and chooses the first.
+func (s *homeSite) chooseSnapshot(want int) {
+	ids := regexp.MustCompile(`(?m)^[0-9a-f]{8}\b`).FindAllString(s.onMachine("b", "restic snapshots --host a"), -1)
+	require.Len(s.t, ids, want)
+	s.snapshot = ids[0]
+}
+
 // restoreOne follows the guide to restore one task's directory from the backup of a, and returns the IDs that it has found.
 func (s *homeSite) restoreOne(agentName, unit string) (ids []string) {
-	const find = `restic restore latest --host a --target . --include '/*/owner.json'` + "\n" + `grep -H "\"name\":\"$UNIT\"" */owner.json`
+	const find = `restic restore $SNAPSHOT --target . --include '/*/owner.json'` + "\n" + `grep -H "\"name\":\"$UNIT\"" */owner.json`
 	found := s.onMachine(agentName, find, "UNIT="+unit)
 	for _, line := range regexp.MustCompile(`(?m)^(\S+)/owner.json:`).FindAllStringSubmatch(found, -1) {
 		s.onMachine(agentName, restoreAll+" --include /$ID", "ID="+line[1])
@@ -149,6 +160,7 @@ func TestResticBringsBackTheDirectoriesOfALostMachine(t *testing.T) {
 	s.onMachine("a", backUp, "NAME=a")
 	require.Greater(t, s.writes.Load(), writes)
 	s.awaitJournals("a", 1) // none has stopped
+	s.chooseSnapshot(1)
 
 	// One user's copy, while the original is in use.
 	s.startAgent("b")
@@ -221,7 +233,14 @@ func TestResticRestoresOneDirectoryThatHasAnEarlierName(t *testing.T) {
 	s.onMachine("a", "restic init")
 	s.onMachine("a", backUp, "NAME=a")
 
+	// A machine without data makes no snapshot. A later one with the same name does not displace that of the lost machine.
 	s.startAgent("b")
+	s.onMachine("b", backUp, "NAME=a")
+	require.NoError(t, os.MkdirAll(filepath.Join(s.scratch, "next", "data", "other"), 0o700))
+	s.onMachine("next", backUp, "NAME=a")
+	require.Contains(t, s.onMachine("a", forget), "Applying Policy")
+	s.chooseSnapshot(2)
+
 	ids := s.restoreOne("b", "alice")
 	require.Len(t, ids, 1)
 	require.NotContains(t, s.do("data list"), ids[0])
@@ -256,10 +275,4 @@ func TestARecoveryThatComesTooEarlyNamesItsRemedy(t *testing.T) {
 
 	start(t, s.app, "", append(strings.Fields(remedy[1]), "--yes", "--kubeconfig", s.kubeconfig)...).succeeds(t)
 	s.until("get task alice -o jsonpath={.status.agent}/{.status.starts}", "b/2")
-}
-
-func readFile(t *testing.T, path string) string {
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
-	return string(text)
 }
