@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // appGrace is the grace period of all apps, and so their time for draining.
@@ -170,6 +171,11 @@ func (a *app) wakePatience() time.Duration {
 	return 0
 }
 
+// disposesOfData reports whether a set has only replicas, and so may have data only if that is disposable.
+func (a *app) disposesOfData() bool {
+	return a.has("data") && hasWord("singleton replicas gang", a.features[0])
+}
+
 func (a *app) create(ctx context.Context, c client.Client) (err error) {
 	if a.has("unit") {
 		_, err = client.For(c, daemons).Create(ctx, newUnit("default", a.name, a.spec.Template.Spec))
@@ -177,6 +183,9 @@ func (a *app) create(ctx context.Context, c client.Client) (err error) {
 	}
 	set := &unitSet{Spec: a.spec}
 	set.Namespace, set.Name = "default", a.name
+	if a.disposesOfData() {
+		set.Annotations = map[string]string{agentapi.DisposableDataAnnotation: "true"}
+	}
 	_, err = client.For(c, unitSets).Create(ctx, set)
 	return err
 }

@@ -28,6 +28,9 @@
 // what was ordered and what was really lost (datahistory_test.go), and that no index succeeds and no unit is claimed twice
 // (grouphistory_test.go).
 //
+// TestDataOrders rolls out, scales, drains, deletes and re-creates an ordered set, a perAgent set and a stored set of replicas, through
+// faults that lose no disk. No directory may disappear, and no unit start empty beside earlier data, without an order.
+//
 // TestTransfers moves, exports and imports the data of running, sleeping, suspended and ordered units (transfercalls_test.go). At each
 // step, it crashes, cuts off or fills the source, the target, the leader or the caller, or restores a backup from before or during the call
 // (transferfaults_test.go). Every start must find all acknowledged writes, and no other run (homes_test.go). A unit that waits must report

@@ -107,6 +107,8 @@ type fleet struct {
 	homes   *homes   // nil unless data is transferred
 	service *service // nil unless units serve clients
 
+	orders *orderHistory // nil outside of TestDataOrders
+
 	servers   []server
 	machines  []*machine // a name that was taken over has several
 	history   *unitHistory

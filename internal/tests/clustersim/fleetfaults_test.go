@@ -78,7 +78,7 @@ func (f *fleet) injectFaults() {
 		for n := 1; n < f.atOnce || f.rand.IntN(2) == 0; n++ {
 			inject(f.raceOrSpan(2*time.Second), pick(f.rand, f.faults...))
 		}
-		if round == rounds-1 && f.seed%3 == 0 { // by now, the backup lacks much
+		if round == rounds-1 && f.seed%3 == 0 && f.orders == nil { // by now, the backup lacks much
 			inject(f.raceOrSpan(2*time.Second), restoreFault)
 		}
 		// In each seed, one round outlasts every grace period, and one lasts at least until the timeout is near.

@@ -98,7 +98,7 @@ func (m *machine) start() {
 	if f.service != nil {
 		f.service.configureAgent(p, &cfg)
 	}
-	if f.homes != nil {
+	if f.homes != nil || f.orders != nil {
 		cfg.Ephemeral = false
 	}
 	p.leaves = cfg.Ephemeral || cfg.DrainTimeout > 0

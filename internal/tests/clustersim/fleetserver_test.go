@@ -95,6 +95,8 @@ func (f *fleet) agentPools(dial dialFunc) []controlplane.Agents {
 	needs := func(u *unit) agent.Needs { return u.Spec.Needs }
 	if f.service != nil && f.service.newRelease.Load() {
 		needs = needsOfNewRelease
+	} else if f.orders != nil {
+		needs = hideStoredData
 	}
 	limits := plugins.Quota{limitedNamespace: {"cpu": *resource.NewQuantity(quotaCPUs, resource.DecimalSI)}}
 	quota := scheduler.Plugin(limits)

@@ -171,7 +171,7 @@ var mutations = []mutation{
 		name:    "a restore removes the data of units that the backup lacks",
 		test:    "TestData",
 		failure: dataVanished,
-		edits:   []edit{{"internal/cluster/agents/lastingdata/collection.go", " && record.Existed)", ")"}},
+		edits:   []edit{{"internal/cluster/agents/lastingdata/collection.go", " && record.Existed;", ";"}},
 	},
 	{
 		name:    "a restore revives data that was given up",
@@ -195,7 +195,13 @@ var mutations = []mutation{
 		name:    "a unit starts empty beside the data that a restore has left",
 		test:    "TestTransfers",
 		failure: startsEmpty,
-		edits:   []edit{{"internal/cluster/agents/lastingdata/unowned.go", "return !wasOwned &&", "return false && !wasOwned &&"}},
+		edits:   []edit{{"internal/cluster/agents/lastingdata/unowned.go", "return !goesWithUnit", "return false && !goesWithUnit"}},
+	},
+	{
+		name:    "a set that is created again starts empty",
+		test:    "TestDataOrders",
+		failure: startsEmpty,
+		edits:   []edit{{"internal/cluster/agents/lastingdata/unowned.go", `r.Existed && r.SetName() == ""`, "r.Existed"}},
 	},
 	{
 		name:    "a leader behind a firewall keeps leading",

@@ -94,6 +94,9 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 	if f.homes != nil {
 		return f.homes.run(r, t)
 	}
+	if f.orders != nil {
+		return f.orders.run(r, t)
+	}
 	if t.Unit.Spec.Needs.Data.Keep {
 		defer f.data.use(r, t)()
 	}
