@@ -52,7 +52,13 @@ const (
 
 	// ContinueAnnotation holds the number of a revision whose rollout waits for no requests, silent agent, drain or end of an outage.
 	ContinueAnnotation = "agent.keelson.dev/continue-revision"
+
+	// DisposableDataAnnotation is "true" on a set whose idle replicas may lose their directories, as the spare units of a pool do.
+	DisposableDataAnnotation = "agent.keelson.dev/disposable-data"
 )
+
+// DataInReplicas is the type of the condition of a set that has only replicas, and lasting data that is not disposable.
+const DataInReplicas = "DataInReplicas"
 
 // TemplateAccepted is the type of the condition that stores the verdict on a rollout. Worse is also a reason of Updated, Ready and Stalled.
 const (
@@ -78,6 +84,7 @@ const (
 	WaitingForBusy   = "WaitingForBusyUnits"
 	WaitingForAgents = "WaitingForAgents"
 	WaitingForDrain  = "WaitingForDrain"
+	WaitingForData   = "WaitingForDataDecision"
 	RolloutComplete  = "RolloutComplete"
 	Scaling          = "Scaling"
 	Paused           = "Paused"
