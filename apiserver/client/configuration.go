@@ -21,8 +21,10 @@ import (
 // others manage it too. Fields that others manage and obj changes are a 409 Conflict, unless the option Force takes them over.
 //
 // What obj says is its non-zero values, and what its pointers point to; the status is not applied, and of the metadata what a manifest
-// would have. A resourceVersion or uid that is set must be the stored one. To apply 0 or false in a field that is not a pointer,
-// name it in [WithZero].
+// would have. A resourceVersion or uid that is set must be the stored one.
+//
+// A zero value is left out if its field has omitempty or omitzero, or if Kubernetes declares the field. In any other field it may be a
+// value or an omission, so Apply fails unless [WithZero] names the field, or the field is in a list that is replaced as a whole.
 func (t Typed[T]) Apply(ctx context.Context, obj T, opts ...Option) (T, error) {
 	return as[T](coreOf(t).apply(ctx, "", obj, opts))
 }
@@ -45,10 +47,11 @@ func (u untyped) apply(ctx context.Context, subresource string, obj kind.Instanc
 // configuration is what an object says, as JSON.
 func configuration(k *kind.Kind, subresource string, obj kind.Instance, zeros ...string) ([]byte, error) {
 	var said map[string]any
+	e := &encoder{zeros: zeros}
 	if u, ok := obj.(*unstructured.Unstructured); ok {
 		said = k.Copy(u).(*unstructured.Unstructured).Object
 	} else {
-		v, _ := wish(reflect.ValueOf(obj).Elem())
+		v, _ := e.wish(reflect.ValueOf(obj).Elem(), place{})
 		said, _ = v.(map[string]any)
 	}
 	out := map[string]any{"apiVersion": k.APIVersion(), "kind": k.Name}
@@ -64,14 +67,23 @@ func configuration(k *kind.Kind, subresource string, obj kind.Instance, zeros ..
 		}
 	}
 	for _, path := range zeros {
-		if first, _, _ := strings.Cut(path, "."); (first == "status") != (subresource == "status") {
+		if !isApplied(path, subresource) {
 			return nil, fmt.Errorf("apply %s: WithZero(%q): fields of the status are for ApplyStatus, and the others for Apply", k, path)
 		}
 		if err := addZero(out, reflect.TypeOf(obj).Elem(), path); err != nil {
 			return nil, fmt.Errorf("apply %s: WithZero(%q): %w", k, path, err)
 		}
 	}
+	if err := e.checkZeros(subresource); err != nil {
+		return nil, fmt.Errorf("apply %s: %w", k, err)
+	}
 	return json.Marshal(out)
+}
+
+// isApplied reports whether an apply to a subresource sends the field at a path.
+func isApplied(path, subresource string) bool {
+	first, _, _ := strings.Cut(path, ".")
+	return (first == "status") == (subresource == "status")
 }
 
 // metadataOf keeps of an object's metadata what is its author's.
@@ -89,8 +101,14 @@ func metadataOf(meta map[string]any, subresource string) map[string]any {
 	return out
 }
 
+// encoder turns a Go object into a configuration.
+type encoder struct {
+	zeros     []string // the paths of WithZero
+	ambiguous []string // the paths of the zero values that may be values or omissions
+}
+
 // wish is a value as JSON has it, without what is empty. It is false when nothing is left.
-func wish(v reflect.Value) (any, bool) {
+func (e *encoder) wish(v reflect.Value, at place) (any, bool) {
 	if v.CanInterface() {
 		if m, ok := marshaler(v); ok {
 			return m, !v.IsZero()
@@ -101,14 +119,14 @@ func wish(v reflect.Value) (any, bool) {
 		if v.IsNil() {
 			return nil, false
 		}
-		inner, some := wish(v.Elem())
+		inner, some := e.wish(v.Elem(), at)
 		if !some && v.Elem().Kind() == reflect.Struct {
 			return map[string]any{}, true
 		}
 		return inner, true
 	case reflect.Struct:
 		out := map[string]any{}
-		wishes(v, out)
+		e.wishes(v, at, out)
 		if _, ok := out["message"]; !ok && len(out) > 0 && v.Type() == reflect.TypeFor[metav1.Condition]() {
 			out["message"] = "" // required, although it may be empty
 		}
@@ -119,7 +137,7 @@ func wish(v reflect.Value) (any, bool) {
 		}
 		out := make([]any, v.Len())
 		for i := range out {
-			out[i], _ = wish(v.Index(i))
+			out[i], _ = e.wish(v.Index(i), at)
 		}
 		return out, true
 	case reflect.Map:
@@ -128,7 +146,7 @@ func wish(v reflect.Value) (any, bool) {
 		}
 		out := reflect.MakeMapWithSize(reflect.MapOf(v.Type().Key(), reflect.TypeFor[any]()), v.Len()) // JSON knows how to write the keys
 		for it := v.MapRange(); it.Next(); {
-			value, _ := wish(it.Value())
+			value, _ := e.wish(it.Value(), at)
 			out.SetMapIndex(it.Key(), reflect.ValueOf(&value).Elem())
 		}
 		return out.Interface(), true
@@ -157,7 +175,7 @@ func marshals(v any) bool {
 }
 
 // wishes adds the fields of a struct.
-func wishes(v reflect.Value, out map[string]any) {
+func (e *encoder) wishes(v reflect.Value, at place, out map[string]any) {
 	for i := range v.NumField() {
 		f := v.Type().Field(i)
 		tag := strings.Split(f.Tag.Get("json"), ",")
@@ -166,7 +184,7 @@ func wishes(v reflect.Value, out map[string]any) {
 		}
 		if f.Anonymous && (tag[0] == "" || slices.Contains(tag[1:], "inline")) && tag[0] == "" {
 			if inner := reflect.Indirect(v.Field(i)); inner.Kind() == reflect.Struct {
-				wishes(inner, out)
+				e.wishes(inner, at, out)
 			}
 			continue
 		}
@@ -174,11 +192,22 @@ func wishes(v reflect.Value, out map[string]any) {
 		if name == "" {
 			name = f.Name
 		}
-		if w, some := wish(v.Field(i)); some {
+		inner := at.of(v.Type(), f, name)
+		if slices.Contains(tag[1:], "omitzero") && v.Field(i).IsZero() {
+			inner.omitted = true
+		}
+		switch w, some := e.wish(v.Field(i), inner); {
+		case some && slices.Contains(tag[1:], "string") && quotable(reflect.Indirect(v.Field(i))):
+			out[name] = quoted{w}
+		case some:
 			out[name] = w
-			if slices.Contains(tag[1:], "string") && quotable(reflect.Indirect(v.Field(i))) {
-				out[name] = quoted{w}
-			}
+		case slices.Contains(e.zeros, inner.path):
+			out[name] = zeroOf(f)
+		case inner.omitted || slices.Contains(tag[1:], "omitempty") || !hasExplicitZero(f.Type):
+		case inner.atomic:
+			out[name] = zeroOf(f)
+		default:
+			e.ambiguous = append(e.ambiguous, inner.path)
 		}
 	}
 }

@@ -73,7 +73,7 @@ type shipBase struct {
 type shipSpec struct {
 	*shipBase
 	Address netip.Addr         `json:"address"`
-	Gone    netip.Addr         `json:"gone"`
+	Gone    netip.Addr         `json:"gone,omitzero"`
 	Crew    int                `json:"crew,string"`
 	Ports   map[int]netip.Addr `json:"ports"`
 	Since   time.Time          `json:"since,string"` //nolint:staticcheck // encoding/json ignores the option, and so must we

@@ -60,8 +60,8 @@ func (t Typed[T]) Create(ctx context.Context, obj T, opts ...Option) (T, error) 
 	return as[T](coreOf(t).create(ctx, obj, opts))
 }
 
-// Update replaces an object; its resourceVersion, if set, must be the stored one (409 Conflict otherwise). Stored fields that T lacks
-// are erased; [Typed.Mutate] keeps them.
+// Update replaces an object. Its resourceVersion must be the stored one (409 Conflict otherwise); only some built-in kinds accept an
+// empty one. Stored fields that T lacks are erased; [Typed.Mutate] keeps them.
 func (t Typed[T]) Update(ctx context.Context, obj T, opts ...Option) (T, error) {
 	return as[T](coreOf(t).update(ctx, "", obj, opts))
 }

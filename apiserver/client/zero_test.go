@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -44,4 +45,39 @@ func TestApplyWithZero(t *testing.T) {
 		_, err = c.Apply(t.Context(), b, client.WithZero(path))
 		require.ErrorContains(t, err, want)
 	}
+}
+
+func TestApplyRejectsAnAmbiguousZero(t *testing.T) {
+	type pool struct {
+		Name string `json:"name"`
+		Size int    `json:"size"`
+	}
+	type spec struct {
+		Workers int             `json:"workers"`
+		Paused  bool            `json:"paused"`
+		Period  metav1.Duration `json:"period"`
+		Keyed   []pool          `json:"keyed" listMapKeys:"name"`
+		Named   map[string]pool `json:"named"`
+
+		Atomic   []pool           `json:"atomic"`
+		Optional int              `json:"optional,omitempty"`
+		Pointer  *int             `json:"pointer"`
+		Absent   pool             `json:"absent,omitzero"`
+		Since    metav1.Time      `json:"since"`
+		Upstream corev1.Container `json:"upstream"`
+	}
+	queues := kind.Must(kind.Define[spec, pool]("example.com/v1", "Queue"))
+	c, q := client.For(patchEcho{}, queues), queues.New()
+	q.Name = "q"
+	q.Spec = spec{Keyed: []pool{{Name: "a"}, {Name: "b"}}, Named: map[string]pool{"c": {Name: "c"}}, Atomic: []pool{{Name: "d"}}}
+
+	_, err := c.Apply(t.Context(), q)
+	require.ErrorContains(t, err, `client.WithZero("spec.keyed.size", "spec.named.size", "spec.paused", "spec.period", "spec.workers");`)
+	_, err = c.ApplyStatus(t.Context(), q)
+	require.ErrorContains(t, err, `client.WithZero("status.name", "status.size");`)
+
+	_, err = c.Apply(t.Context(), q, client.WithZero("spec.keyed.size", "spec.named.size", "spec.paused", "spec.period", "spec.workers"))
+	require.JSONEq(t, `{"apiVersion": "example.com/v1", "kind": "Queue", "metadata": {"name": "q"}, "spec": {
+		"workers": 0, "paused": false, "period": "0s", "keyed": [{"name": "a", "size": 0}, {"name": "b", "size": 0}],
+		"named": {"c": {"name": "c", "size": 0}}, "atomic": [{"name": "d", "size": 0}]}}`, err.Error())
 }
