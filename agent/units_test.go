@@ -145,7 +145,9 @@ func TestBindingIsGuarded(t *testing.T) {
 		f.requireState("greedy", agent.Waiting, "")
 
 		f.submit("j", withPolicy(agent.Policy{}))
-		_, err = f.jobs().Update(t.Context(), newJob("j", withPolicy(agent.Policy{})))
+		replacement := newJob("j", withPolicy(agent.Policy{}))
+		replacement.ResourceVersion = f.job("j").ResourceVersion
+		_, err = f.jobs().Update(t.Context(), replacement)
 		require.NoError(t, err)
 		require.ErrorContains(t, f.edit(func(s *jobSpec) { s.Needs.Resources = nil }), "cannot change while it is bound to a")
 		write := func(c client.Client, change func(*jobStatus)) error {

@@ -108,6 +108,9 @@ func TestApplyModel(t *testing.T) {
 				values := some()
 				obj := typ.New()
 				require.NoError(t, json.Unmarshal(document(name, values, kept), obj))
+				got, err = typed.Get(ctx, obj.Namespace, name)
+				require.NoError(t, err, about)
+				obj.ResourceVersion = got.ResourceVersion
 				got, err = typed.Update(ctx, obj, client.ManagedBy(manager))
 				require.NoError(t, err, about)
 				model.update(manager+" Update", values)

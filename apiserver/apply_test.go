@@ -261,9 +261,11 @@ func TestUnreadableManagedFieldsChangeNothing(t *testing.T) {
 		"no JSON": `{`, "a list": `[]`, "a number": `7`, "an element of nothing": `{"f:a":{"x":{}}}`, "a key that is none": `{"k:{":{}}`,
 	} {
 		t.Run(name, func(t *testing.T) {
+			live, err := typed.Get(ctx, "default", "lobby")
+			require.NoError(t, err)
 			f := fleets.Copy(f)
 			f.Annotations = map[string]string{"n": name}
-			f.ResourceVersion = ""
+			f.ResourceVersion = live.ResourceVersion
 			f.ManagedFields[0].FieldsV1 = &metav1.FieldsV1{}
 			f.ManagedFields[0].FieldsV1.SetRawBytes([]byte(fields))
 			got, err := typed.Update(ctx, f, client.ManagedBy("maker"))

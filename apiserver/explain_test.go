@@ -59,11 +59,11 @@ validate size example.com/size: looked at [] <nil>
 true <nil>`, strings.ReplaceAll(withoutIdentity(way(all.CreateRequest(newFleet("lobby", 3)))), "\n\n", "\n"))
 	_, err := all.Get(t.Context(), "default", "lobby")
 	require.True(t, apierrors.IsNotFound(err), "nothing was written: %v", err)
-	_, err = all.Create(t.Context(), newFleet("lobby", 3))
+	lobby, err := all.Create(t.Context(), newFleet("lobby", 3))
 	require.NoError(t, err)
 
 	bigger := newFleet("lobby", 9)
-	bigger.Labels = map[string]string{"seen": "yes"}
+	bigger.ResourceVersion, bigger.Labels = lobby.ResourceVersion, map[string]string{"seen": "yes"}
 	require.Equal(t, `authorize  the test says so [] <nil>
 request   [spec.image: "default" -> nothing spec.size: 3 -> 9] <nil>
 default   [spec.image: nothing -> "default"] <nil>

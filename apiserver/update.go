@@ -4,6 +4,7 @@ import (
 	"context"
 	"reflect"
 	"strconv"
+	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/validate/content"
@@ -259,12 +260,20 @@ func (c *call) checkVersion(obj, old kind.Instance) error {
 		c.owners(obj, afterAdmission)
 		return conflict(c.kind, c.req.Name, "%s", textModified)
 	}
-	if obj.GetResourceVersion() == "" && c.kind.NeedsVersion && (c.req.Verb == client.Update || c.req.Verb == client.Patch) && c.req.Subresource != subScale {
+	replaces := (c.req.Verb == client.Update || c.req.Verb == client.Patch) && c.req.Subresource != subScale
+	if obj.GetResourceVersion() == "" && replaces && needsVersion(c.kind) {
 		c.owners(obj, afterAdmission)
 		return apierrors.NewInvalid(schema.GroupKind{Group: c.kind.Group, Kind: c.kind.Plural}, c.req.Name, field.ErrorList{
 			field.Invalid(metadataPath.Child("resourceVersion"), 0, "must be specified for an update")})
 	}
 	return nil
+}
+
+// needsVersion reports whether an update must have a resourceVersion. Only some kinds of Kubernetes allow one without.
+func needsVersion(k *kind.Kind) bool {
+	t := k.GoType()
+	builtIn := t.Kind() == reflect.Pointer && strings.HasPrefix(t.Elem().PkgPath(), "k8s.io/api/")
+	return k.NeedsVersion || !builtIn
 }
 
 // carryOver keeps what an update may leave out or may not change.

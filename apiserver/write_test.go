@@ -160,8 +160,8 @@ func TestUpdate(t *testing.T) {
 	_, err = typed.Update(ctx, next)
 	require.True(t, apierrors.IsConflict(err), err)
 
-	labelled := newFleet("lobby", 2) // names no version: unconditional
-	labelled.Labels = map[string]string{"a": "b"}
+	labelled := newFleet("lobby", 2)
+	labelled.ResourceVersion, labelled.Labels = second.ResourceVersion, map[string]string{"a": "b"}
 	third, err := typed.Update(ctx, labelled)
 	require.NoError(t, err)
 	require.Equal(t, int64(2), third.Generation, "metadata is no generation")
@@ -180,7 +180,7 @@ func TestUpdate(t *testing.T) {
 	require.Equal(t, int32(2), fourth.Status.Ready)
 	require.Equal(t, int64(2), fourth.Generation)
 	require.Equal(t, "b", fourth.Labels["a"])
-	st.ResourceVersion, st.Status.Ready = "", -1
+	st.ResourceVersion, st.Status.Ready = fourth.ResourceVersion, -1
 	_, err = typed.UpdateStatus(ctx, st)
 	require.True(t, apierrors.IsInvalid(err), err)
 
@@ -191,6 +191,7 @@ func TestUpdate(t *testing.T) {
 		"invalid":  func(f *fleet) { f.Spec.Size = -1 },
 	} {
 		f := newFleet("lobby", 2)
+		f.ResourceVersion = fourth.ResourceVersion
 		change(f)
 		_, err := typed.Update(ctx, f)
 		require.Contains(t, []metav1.StatusReason{metav1.StatusReasonInvalid, metav1.StatusReasonConflict}, reason(err), name)
@@ -200,7 +201,7 @@ func TestUpdate(t *testing.T) {
 	_, err = typed.Update(ctx, odd)
 	require.Equal(t, metav1.StatusReasonBadRequest, reason(err))
 	born := newFleet("lobby", 2)
-	born.CreationTimestamp, born.Generation = metav1.Unix(1, 0), 77
+	born.ResourceVersion, born.CreationTimestamp, born.Generation = fourth.ResourceVersion, metav1.Unix(1, 0), 77
 	fifth, err := typed.Update(ctx, born)
 	require.NoError(t, err)
 	require.Equal(t, first.CreationTimestamp, fifth.CreationTimestamp, "what the server sets is not the client's to say")
@@ -412,7 +413,9 @@ func TestAdmission(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "authenticated", resp.Object.GetLabels()["by"])
 	require.Equal(t, []string{"checked", "spec.size: an empty fleet serves nobody"}, resp.Warnings)
-	_, err = client.For(c, fleets).Update(t.Context(), newFleet("a", 11))
+	big := newFleet("a", 11)
+	big.ResourceVersion = resp.Object.GetResourceVersion()
+	_, err = client.For(c, fleets).Update(t.Context(), big)
 	require.True(t, apierrors.IsForbidden(err), err)
 	require.ErrorContains(t, err, "gate: too big")
 	require.NoError(t, client.For(c, fleets).Delete(t.Context(), "default", "a"))

@@ -81,7 +81,7 @@ type Strategy struct {
 	// CreateOnUpdate lets an update of an object that is not there create it.
 	CreateOnUpdate bool
 
-	// NeedsVersion refuses updates that do not say which version they were made from.
+	// NeedsVersion rejects updates without a resourceVersion for a type of k8s.io/api. For all other types they are always rejected.
 	NeedsVersion bool
 
 	// AnswersDeleted has clients on the network hear of a deletion by the last state of the object. False answers a Status.

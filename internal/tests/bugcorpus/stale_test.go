@@ -143,7 +143,7 @@ func staleBugs() []bug {
 			o.phase("Created")
 		},
 	}, {
-		// The finalizer is added by an update without a resourceVersion, which undoes what the user wrote in between.
+		// The finalizer is added by an update without a resourceVersion, which the API server rejects.
 		name:  "update without a version",
 		steps: []step{set("create", DatabaseSpec{Config: "old"}), set("configure", DatabaseSpec{Config: "new"})},
 		reconcile: func(o *op) {
