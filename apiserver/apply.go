@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -33,6 +35,9 @@ func (c *call) apply(ctx context.Context) (*client.Response, error) {
 				if err != nil {
 					return nil, err
 				}
+				if err := c.checkConfiguration(configuration, true); err != nil {
+					return nil, err
+				}
 				return obj, c.agree(obj)
 			})
 		}
@@ -54,16 +59,27 @@ func (c *call) applyNew(ctx context.Context, configuration map[string]any) (kind
 	if uid := obj.GetUID(); uid != "" {
 		return nil, conflict(c.kind, c.req.Name, "uid mismatch: the provided object specified uid %s, and no existing object was found", uid)
 	}
-	if c.kind.Required != nil {
-		sent, err := json.Marshal(configuration)
-		if err != nil {
-			return nil, err
-		}
-		if errs := c.kind.Lacking(sent, ""); len(errs) > 0 {
-			return nil, invalid(c.kind, c.req.Name, errs)
-		}
+	if err := c.checkConfiguration(configuration, false); err != nil {
+		return nil, err
 	}
 	return obj, c.agree(obj)
+}
+
+// checkConfiguration asks the kind's Required about what an apply has sent. A partial configuration may lack required fields.
+func (c *call) checkConfiguration(configuration map[string]any, partial bool) error {
+	if c.kind.Required == nil {
+		return nil
+	}
+	sent, err := json.Marshal(configuration)
+	if err != nil {
+		return err
+	}
+	errs := c.kind.Lacking(sent, c.req.Subresource)
+	errs = slices.DeleteFunc(errs, func(e *field.Error) bool { return partial && e.Type == field.ErrorTypeRequired })
+	if len(errs) > 0 {
+		return invalid(c.kind, c.req.Name, errs)
+	}
+	return nil
 }
 
 // agree checks that a patched object is still the one that the request names. One without a namespace gets it, and a

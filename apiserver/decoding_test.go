@@ -18,7 +18,7 @@ import (
 )
 
 type workflowSpec struct {
-	Queue string `json:"queue,omitempty" default:"main"`
+	Queue string `json:"queue,omitempty" minLength:"1" default:"main"`
 	Owner string `json:"owner"`
 	Steps []struct {
 		Script string             `json:"script"`
@@ -83,8 +83,46 @@ func TestMistakesInGoKindsHaveAPath(t *testing.T) {
 	}
 }
 
+func TestADefaultDoesNotReplaceAnExplicitZero(t *testing.T) {
+	s, _ := start(t, serving(kind.Must(crd.Tagged(workflows)).Kind()))
+	code, text := sendWorkflow(t, s, "POST", "", "json", workflowHead+`,"spec":{"owner":"a","steps":[{"script":"a"}]}}`)
+	require.Equal(t, http.StatusCreated, code, text)
+	const whole = workflowHead + `,"spec":{"queue":"","owner":"a","steps":[{"script":"a"}]}}`
+	for _, r := range []struct{ method, path, media, body string }{
+		{"POST", "", "json", whole},
+		{"PUT", "/w", "json", whole},
+		{"PATCH", "/w", "merge-patch+json", `{"spec":{"queue":""}}`},
+		{"PATCH", "/w", "apply-patch+yaml", workflowHead + `,"spec":{"queue":""}}`},
+	} {
+		suffix := r.path + "?fieldManager=m"
+		if r.media == "apply-patch+yaml" {
+			suffix += "&force=true"
+		}
+		_, text := sendWorkflow(t, s, r.method, suffix, r.media, r.body)
+		require.Contains(t, text, "spec.queue in body should be at least 1 chars long", r)
+	}
+}
+
+func TestAnUpdateOfAGoKindNeedsAResourceVersion(t *testing.T) {
+	notes := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Note"))
+	_, c := start(t, serving(notes.Kind()))
+	objects, note := client.For(c, notes), notes.New()
+	note.Namespace, note.Name = "default", "a"
+	stored, err := objects.Create(t.Context(), note)
+	require.NoError(t, err)
+
+	_, err = objects.Update(t.Context(), note)
+	require.ErrorContains(t, err, "must be specified for an update")
+	_, err = objects.UpdateStatus(t.Context(), note)
+	require.ErrorContains(t, err, "must be specified for an update")
+	_, err = objects.Update(t.Context(), stored)
+	require.NoError(t, err)
+	_, err = objects.Apply(t.Context(), note, client.ManagedBy("test"))
+	require.NoError(t, err)
+}
+
 func TestAnAbsentSpecIsValidatedLikeAnEmptyOne(t *testing.T) {
-	lenient, _ := start(t, serving(workflows.Kind()))
+	lenient, _ := start(t, serving(kind.Must(kind.Define[struct{}, struct{}]("flow.example.com/v1", "Workflow")).Kind()))
 	s, c := startOn(t, lenient.Store(), serving(kind.Must(crd.Tagged(workflows)).Kind()))
 	for _, spec := range []string{`}`, `,"spec":null}`, `,"spec":{}}`} {
 		_, text := sendWorkflow(t, s, "POST", "", "json", workflowHead+spec)
@@ -102,8 +140,8 @@ func TestAnAbsentSpecIsValidatedLikeAnEmptyOne(t *testing.T) {
 	whole, err := json.Marshal(stored)
 	require.NoError(t, err)
 	for _, r := range []struct{ method, path, media, body string }{
-		{"PUT", "/w", "json", string(whole)},
-		{"PUT", "/w/status", "json", workflowHead + `}`},
+		{"PUT", "/w?dryRun=All", "json", string(whole)},
+		{"PUT", "/w/status", "json", strings.Replace(workflowHead, `"w"`, `"w","resourceVersion":"`+stored.ResourceVersion+`"`, 1) + `}`},
 		{"PATCH", "/w", "merge-patch+json", `{"metadata":{"labels":{"a":"b"}}}`},
 		{"PATCH", "/w", "json-patch+json", `[{"op":"replace","path":"/spec/owner","value":"b"}]`},
 		{"PATCH", "/w?fieldManager=m", "apply-patch+yaml", workflowHead + `}`},

@@ -28,6 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 	"github.com/keelson-dev/keelson/internal/host/footprint"
 	"github.com/keelson-dev/keelson/internal/host/memlimit"
+	"github.com/keelson-dev/keelson/internal/kubernetes/structtags"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 	"github.com/keelson-dev/keelson/store"
@@ -190,6 +191,9 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	}
 	kinds, err := kind.NewSet(cfg.Kinds...)
 	if err != nil {
+		return nil, fmt.Errorf("apiserver: Config.Kinds: %w", err)
+	}
+	if err := structtags.CheckApplied(kinds); err != nil {
 		return nil, fmt.Errorf("apiserver: Config.Kinds: %w", err)
 	}
 	if d := cfg.Definitions; d != nil {

@@ -19,7 +19,7 @@ import (
 type (
 	taskSpec struct {
 		Script string `json:"script" minLength:"1"`
-		CPUs   int64  `json:"cpus,omitempty" default:"1"`
+		CPUs   int64  `json:"cpus,omitempty" minimum:"1" default:"1"`
 	}
 	hostStatus struct {
 		CPUs int64 `json:"cpus"`

@@ -60,6 +60,7 @@ func TestTagsApply(t *testing.T) {
 		"tagged already": {Parts: app.Parts{kind.Must(crd.Tagged(sites.With(notOld)))}},
 		"tags replaced":  {Parts: app.Parts{kind.Must(crd.Tagged(sites)).With(notOld)}},
 		"after its use":  {Parts: app.Parts{controller.Define(sites, doNothing), sites.With(notOld)}},
+		"only in Kinds":  {Kinds: []*kind.Kind{sites.With(notOld).Kind()}},
 		"from Kinds":     {Parts: app.Parts{controller.Define(sites, doNothing)}, Kinds: []*kind.Kind{sites.With(notOld).Kind()}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -91,10 +91,10 @@ type Config struct {
 	Audit *audit.Config
 
 	// Parts are the application's kinds, units, agents, controllers and roles. New adds them to Kinds, Agents, Controllers, Admission and
-	// Manifest, after the existing elements, and applies the kinds' struct tags. A kind in Kinds replaces a part's definition of it.
+	// Manifest, after the existing elements. A kind in Kinds replaces a part's definition of it.
 	Parts app.Parts
 
-	// Kinds are the application's own, apart from those in Parts. They are served as they are: see crd.Tagged.
+	// Kinds are the application's own, apart from those in Parts. New applies the struct tags of both: see crd.Tagged.
 	Kinds []*kind.Kind
 
 	// Manifest is the YAML of objects that the application always needs, such as its roles. Empty means none. Each member applies it

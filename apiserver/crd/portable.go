@@ -17,7 +17,6 @@ import (
 // Portable is [Tagged] for a kind that is also deployed as a CRD. It fails if [Export] would, and the kind responds to
 // requests as its CRD does where other Go kinds are more lenient:
 //
-//   - An update must have a resourceVersion.
 //   - A write to the status subresource does not change labels and annotations.
 //   - An invalid zero value in JSON is rejected, even if the field has omitempty.
 //   - Server-side apply cannot leave a required field absent.
@@ -64,9 +63,13 @@ func (t *tagged) warnings(obj, old kind.Instance) []string {
 	return t.rules.ratcheted(asUnstructured(obj).Object, asUnstructured(old).Object)
 }
 
-// validateSent reports missing fields, and the invalid values that validate will not see because decoding drops or changes them.
+// validateSent reports missing fields, and all invalid values that decoding hides.
 func (t *tagged) validateSent(document map[string]any, subresource string) field.ErrorList {
-	errs := t.lacking(document, subresource)
+	return append(t.lacking(document, subresource), t.validateLost(document, subresource, func(*node) bool { return true })...)
+}
+
+// validateLost reports the invalid values of the selected fields that validate will not see because decoding drops or changes them.
+func (t *tagged) validateLost(document map[string]any, subresource string, selects func(*node) bool) field.ErrorList {
 	sent := maps.Clone(document)
 	maps.DeleteFunc(sent, func(name string, _ any) bool {
 		return isMeta(name) || (t.status && (name == "status") != (subresource == "status"))
@@ -74,12 +77,12 @@ func (t *tagged) validateSent(document map[string]any, subresource string) field
 	obj := reflect.New(t.goType.Elem()).Interface().(kind.Instance)
 	data, err := json.Marshal(sent)
 	if err != nil || kjson.UnmarshalCaseSensitivePreserveInts(data, obj) != nil {
-		return errs // decoding reports it
+		return nil // decoding reports it
 	}
 	kept, err := asJSON(obj)
-	lost := lostPaths(t.root, nil, sent, kept)
+	lost := lostPaths(t.root, nil, sent, kept, selects)
 	if err != nil || len(lost) == 0 {
-		return errs
+		return nil
 	}
 	sent, _ = copyValue(sent).(map[string]any)
 	applyDefaults(sent, t.root)
@@ -95,12 +98,12 @@ func (t *tagged) validateSent(document map[string]any, subresource string) field
 	if t.rules != nil && len(invalid) == 0 {
 		invalid = onlyLost(t.rules.validate(sent, nil))
 	}
-	return append(errs, invalid...)
+	return invalid
 }
 
-// lostPaths returns the paths of the values in sent that are not in kept.
-func lostPaths(n *node, at *field.Path, sent, kept any) (paths []string) {
-	if n == nil || sent == nil {
+// lostPaths returns the paths of the selected values in sent that are not in kept.
+func lostPaths(n *node, at *field.Path, sent, kept any, selects func(*node) bool) (paths []string) {
+	if n == nil || sent == nil || !selects(n) {
 		return nil
 	}
 	object, isObject := sent.(map[string]any)
@@ -110,11 +113,11 @@ func lostPaths(n *node, at *field.Path, sent, kept any) (paths []string) {
 	switch {
 	case isObject && wasObject:
 		for name, v := range object {
-			paths = append(paths, lostPaths(n.child(name), at.Child(name), v, keptObject[name])...)
+			paths = append(paths, lostPaths(n.child(name), at.Child(name), v, keptObject[name], selects)...)
 		}
 	case isList && wasList && len(list) == len(keptList):
 		for i := range list {
-			paths = append(paths, lostPaths(n.items, at.Index(i), list[i], keptList[i])...)
+			paths = append(paths, lostPaths(n.items, at.Index(i), list[i], keptList[i], selects)...)
 		}
 	case !reflect.DeepEqual(sent, kept):
 		paths = append(paths, at.String())

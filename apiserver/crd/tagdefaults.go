@@ -58,7 +58,7 @@ func (d defaulter) apply(v reflect.Value) {
 	}
 }
 
-// addDefault records a field's default, and rejects one that cannot work.
+// addDefault records a field's default, and rejects one that cannot work or that would replace a valid value.
 func (b *schemaBuilder) addDefault(p *JSONSchemaProps, f *structField) error {
 	if p.Default == nil {
 		b.defaults.descend(f)
@@ -75,9 +75,9 @@ func (b *schemaBuilder) addDefault(p *JSONSchemaProps, f *structField) error {
 	case kind == reflect.Pointer, kind == reflect.Interface, decoded.Elem().IsZero():
 	case kind == reflect.Bool:
 		return errors.New("tag default: the field could never be false: make it a *bool")
-	case b.export == nil, (kind == reflect.Slice || kind == reflect.Map) && encodesEmpty:
-	case !f.omitted() || b.export(p, emptyJSON(f.Type)):
-		return fmt.Errorf("tag default: a CRD keeps an explicit %s, which the Go type cannot tell from an absent field: "+
+	case (kind == reflect.Slice || kind == reflect.Map) && encodesEmpty:
+	case !f.omitted() || b.satisfies(p, emptyJSON(f.Type)):
+		return fmt.Errorf("tag default: it would replace an explicit %s, which the Go type cannot tell from an absent field: "+
 			"make the field a pointer, or add omitzero and a tag that excludes that value", emptyJSON(f.Type))
 	}
 	return nil
@@ -109,7 +109,7 @@ func (b *schemaBuilder) exportStruct(p *JSONSchemaProps, f *structField) (requir
 	zero := reflect.New(f.Type)
 	b.defaults.apply(zero)
 	data, err := json.Marshal(zero.Interface())
-	if err != nil || !b.export(p, data) {
+	if err != nil || !b.satisfies(p, data) {
 		return true
 	}
 	if string(data) != "{}" {

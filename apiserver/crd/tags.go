@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Tagged returns a kind that is validated, defaulted, merged and printed as the struct tags of its Go type specify. A control plane
-// calls it for each kind in its Config.Parts that has such tags.
+// Tagged returns a kind that is validated, defaulted, merged and printed as the struct tags of its Go type specify. A control plane and
+// the test kits call it for each of their kinds that has such tags. An apiserver.Server alone rejects such a kind without it.
 //
 //	type FleetSpec struct {
 //		Size  int32  `json:"size" minimum:"1" maximum:"9" printColumn:"Size"`
@@ -36,7 +36,8 @@ import (
 //   - enum: values separated by commas.
 //   - rule: a CEL expression over self and oldSelf, with an optional message. Put a rule about several fields on the
 //     field that contains them.
-//   - default: a string as it is, any other value as JSON. It replaces the field's zero value.
+//   - default: a string as it is, any other value as JSON. Only a pointer can tell an absent value from 0, false or "". Any other
+//     field needs omitempty or omitzero, and a tag that excludes its zero value, which is then rejected in JSON.
 //   - listType (atomic, set or map), listMapKeys (JSON names separated by commas; implies map, and that the keys are
 //     required) and mapType (atomic or granular): how server-side apply merges. patchStrategy and patchMergeKey also work.
 //   - printColumn: a heading for kubectl get, with ",wide" for -o wide. On a list of conditions, the column shows the
@@ -107,10 +108,8 @@ func newTagged(k *kind.Kind, export bool) (*tagged, error) {
 
 func readTags(k *kind.Kind, goType reflect.Type, export bool) (*tagged, error) {
 	env := sync.OnceValues(expr.NewEnv)
-	b := &schemaBuilder{version: DefinitionVersion{Name: k.Version}, defaults: defaulter{}}
-	if export {
-		b.export = func(p *JSONSchemaProps, value []byte) bool { return satisfies(env, p, value) }
-	}
+	b := &schemaBuilder{version: DefinitionVersion{Name: k.Version}, defaults: defaulter{}, export: export}
+	b.satisfies = func(p *JSONSchemaProps, value []byte) bool { return satisfies(env, p, value) }
 	p, err := b.root(goType.Elem())
 	if err != nil {
 		return nil, err
@@ -193,8 +192,13 @@ func (t *tagged) columns() []kind.Column {
 	return columns
 }
 
+// required reports missing fields, and the invalid zero values that a default would otherwise replace.
 func (t *tagged) required(document map[string]any, subresource string) field.ErrorList {
-	return t.lacking(document, subresource)
+	errs := t.lacking(document, subresource)
+	if len(t.defaults) == 0 {
+		return errs
+	}
+	return append(errs, t.validateLost(document, subresource, func(n *node) bool { return n.hasDefaults })...)
 }
 
 func (t *tagged) applyDefaults(obj kind.Instance) { t.defaults.apply(reflect.ValueOf(obj)) }

@@ -32,8 +32,8 @@ type schemaBuilder struct {
 	defaults defaulter
 	above    []reflect.Type // the structs that are being walked
 
-	// export is nil unless the schema is for a CRD. It reports whether a value satisfies a schema.
-	export func(p *JSONSchemaProps, value []byte) bool
+	export    bool // the schema is for a CRD
+	satisfies func(p *JSONSchemaProps, value []byte) bool
 }
 
 // structField is a field of a struct as it appears in JSON.
@@ -114,7 +114,7 @@ func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix stri
 	if slices.Contains(options, "string") && specialSchema(inner) == nil && slices.Contains([]string{"integer", "number", "boolean"}, p.Type) {
 		p = &JSONSchemaProps{Type: "string", Nullable: p.Nullable}
 	}
-	if f.omitted() && b.export != nil {
+	if f.omitted() && b.export {
 		// A CRD should drop a null, as decoding does. But server-side apply leaves a null where it removes the last
 		// item of a list or an object, and kube-apiserver validates that null.
 		p.Nullable = p.Type == "array" || p.Type == "object"
@@ -123,10 +123,10 @@ func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix stri
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	required := !f.omitEmpty && !f.omitZero && f.Type.Kind() != reflect.Pointer && p.Default == nil && f.path != ".spec"
-	if !required && b.export != nil {
+	if !required && b.export {
 		required = b.exportStruct(p, f)
 	}
-	requiredInCRD := required && b.export != nil
+	requiredInCRD := required && b.export
 	if requiredInCRD && needsItems(p) && !strings.HasPrefix(f.path, ".status.") { // see fillNulls
 		p.Nullable = false
 	}

@@ -64,6 +64,11 @@ func TestEachSenselessTagIsAnError(t *testing.T) {
 		{0, `default:"0" minimum:"1"`, "greater than or equal to 1"},
 		{"", `default:"c" enum:"a,b"`, "Unsupported value"},
 		{false, `default:"true"`, "could never be false"},
+		{0, `default:"3"`, "would replace an explicit 0, which"},
+		{0.0, `default:"0.5" minimum:"0"`, "would replace an explicit 0, which"},
+		{"", `default:"a"`, `would replace an explicit ""`},
+		{[]string{}, `default:"[\"a\"]"`, "would replace an explicit []"},
+		{metav1.Duration{}, `default:"1h"`, `would replace an explicit "0s"`},
 		{[]pool{}, `listMapKeys:"name"`, `no field "name", only [max min]`},
 		{[]pool{}, `listType:"map"`, "x-kubernetes-list-map-keys"},
 		{[]string{}, `listType:"bag"`, "Unsupported value"},
@@ -96,9 +101,6 @@ func TestEachSenselessTagIsAnError(t *testing.T) {
 		require.NoError(t, tagged, tag)
 		require.NoError(t, exported, tag)
 	}
-	tagged, exported := checkTags(0, `default:"3"`)
-	require.NoError(t, tagged)
-	require.ErrorContains(t, exported, "a CRD keeps an explicit 0")
 }
 
 type jobSpec struct {
@@ -153,23 +155,29 @@ func TestPodTemplatesAndConditionsMerge(t *testing.T) {
 func TestObjectsStoredBeforeTheTagsStayUsable(t *testing.T) {
 	type spec struct {
 		Size int32  `json:"size" minimum:"1"`
-		Mode string `json:"mode,omitempty" default:"duel"`
+		Mode string `json:"mode,omitempty" enum:"duel,team" default:"duel"`
+	}
+	type untagged struct {
+		Size int32  `json:"size"`
+		Mode string `json:"mode,omitempty"`
 	}
 	type thing = kind.Object[spec, jobStatus]
 	ctx, plain := t.Context(), kind.Must(kind.Define[spec, jobStatus]("example.com/v1", "Thing"))
 	st, err := store.Open(ctx, store.Config{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, st.Close()) }()
-	serve := func(things kind.Type[*thing], use func(client.Typed[*thing])) {
+	_, err = apiserver.New(st, apiserver.Config{Kinds: []*kind.Kind{plain.Kind()}})
+	require.ErrorContains(t, err, "no effect (spec.size: minimum, spec.mode: enum, spec.mode: default): pass the kind to crd.Tagged")
+	serve := func(things kind.AnyType, use func(client.Typed[*thing])) {
 		s, err := apiserver.New(st, apiserver.Config{Kinds: []*kind.Kind{things.Kind()}})
 		require.NoError(t, err)
 		running, stop := context.WithCancel(ctx)
 		done := make(chan error, 1)
 		go func() { done <- s.Run(running) }()
 		defer func() { stop(); require.NoError(t, <-done) }()
-		use(client.For(s.Client(authn.System("test")), things))
+		use(client.For(s.Client(authn.System("test")), plain))
 	}
-	serve(plain, func(c client.Typed[*thing]) {
+	serve(kind.Must(kind.Define[untagged, jobStatus]("example.com/v1", "Thing")), func(c client.Typed[*thing]) {
 		made, err := c.Create(ctx, &thing{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", Finalizers: []string{"example.com/f"}}})
 		require.NoError(t, err)
 		made = plain.Copy(made)
@@ -183,7 +191,7 @@ func TestObjectsStoredBeforeTheTagsStayUsable(t *testing.T) {
 		require.Equal(t, spec{Mode: "duel"}, got.Spec)
 		require.Len(t, got.Status.Conditions, 2)
 		ready := &thing{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a"}}
-		_, err = c.Apply(ctx, ready, client.ManagedBy("other"))
+		_, err = c.Apply(ctx, ready, client.ManagedBy("other"), client.WithZero("spec.size"))
 		require.NoError(t, err)
 		_, err = c.MutateStatus(ctx, "default", "a", func(x *thing) error {
 			x.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionTrue, Reason: "Done", LastTransitionTime: metav1.Now()}}

@@ -216,9 +216,6 @@ func (p *Plan) MergeKinds(configured []*kind.Kind) []*kind.Kind {
 	return slices.Concat(configured, brought)
 }
 
-// Brings reports whether a part names this version of a kind.
-func (p *Plan) Brings(k *kind.Kind) bool { return k != nil && find(p.Kinds(), k) != nil }
-
 // find returns the kind that has the group, version and name of k, or nil.
 func find(kinds []*kind.Kind, k *kind.Kind) *kind.Kind {
 	for _, other := range kinds {

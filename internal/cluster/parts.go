@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
+	"github.com/keelson-dev/keelson/internal/kubernetes/ownkinds"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
@@ -25,10 +26,11 @@ func (c *Config) addParts(plan *assembly.Plan) error {
 	c.Agents, mergeErr = assembly.MergeAgents(plan, c.Agents, func(a *agents.Config) assembly.Pool {
 		return assembly.Pool{Kind: &a.Kind, Offer: &a.Offer, Runs: &a.Runs}
 	})
-	c.Kinds = plan.MergeKinds(c.Kinds)
+	var tagsErr error
+	c.Kinds, tagsErr = ownkinds.Tagged(plan.MergeKinds(c.Kinds))
 	c.Controllers = slices.Concat(c.Controllers, plan.Controllers)
 	c.Admission = slices.Concat(c.Admission, plan.Admission)
-	if err := errors.Join(plan.Err(), mergeErr, c.applyTags(plan)); err != nil {
+	if err := errors.Join(plan.Err(), mergeErr, tagsErr); err != nil {
 		return fmt.Errorf("keelson: %w", err)
 	}
 	return nil

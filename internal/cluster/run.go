@@ -17,7 +17,6 @@ func (c *Core) Begin(ctx context.Context) (context.Context, error) {
 		return nil, ErrAlreadyRun
 	}
 	c.Transient = systemobjects.TransientNeeds(ctx)
-	c.warnOfIgnoredTags()
 	ctx, c.cancel = context.WithCancel(ctx)
 	c.Defer(c.closeSplitter) // it is opened before or after the store, which uses it until it is closed
 	return ctx, nil

@@ -2,6 +2,8 @@ package structtags
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"maps"
 	"reflect"
 	"runtime"
@@ -17,6 +19,9 @@ const names = `minimum maximum minLength maxLength pattern format enum minItems 
 
 // Ignored returns the tags of a kind that have no effect, such as "spec.size: minimum". The kind is as the application has defined it.
 func Ignored(k *kind.Kind) (ignored []string) {
+	if isSet(k) {
+		return nil
+	}
 	visited := map[reflect.Type]bool{}
 	inherits := k.Hub != nil && k.Schema == nil && k.Validate == nil
 	if inherits && k.Stored().Schema != nil {
@@ -31,6 +36,32 @@ func Ignored(k *kind.Kind) (ignored []string) {
 		}
 	})
 	return ignored
+}
+
+// CheckApplied rejects the kinds that have tags, if neither they nor their storage versions have been passed to crd.Tagged.
+func CheckApplied(kinds *kind.Set) error {
+	var errs []error
+	for _, k := range kinds.All() {
+		if k.Schema != nil || k.Stored().Schema != nil {
+			continue
+		}
+		if ignored := Ignored(k); len(ignored) > 0 {
+			errs = append(errs, fmt.Errorf("the struct tags of %s in %s would have no effect (%s): pass the kind to crd.Tagged",
+				k.Name, k.APIVersion(), strings.Join(ignored, ", ")))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// isSet reports whether a kind is from agent.DefineSet. The tags in its template are applied by the kind of its units: a rule such as
+// self == oldSelf is about one unit, and must not prevent a rollout.
+func isSet(k *kind.Kind) bool {
+	t := k.GoType()
+	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Struct {
+		return false
+	}
+	spec, ok := t.Elem().FieldByName("Spec")
+	return ok && spec.Type.PkgPath() == "github.com/keelson-dev/keelson/agent" && strings.HasPrefix(spec.Type.Name(), "SetSpec[")
 }
 
 // walk visits the JSON fields in a type, each struct once. It skips the types of Kubernetes, whose tags are not the application's.

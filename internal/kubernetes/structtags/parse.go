@@ -12,6 +12,9 @@ import (
 
 // Mistaken reports whether a kind has a tag that Parse rejects.
 func Mistaken(k *kind.Kind) (mistaken bool) {
+	if isSet(k) {
+		return false
+	}
 	walk(k.GoType(), "", map[reflect.Type]bool{}, func(_ string, tag reflect.StructTag) {
 		_, err := Parse(tag)
 		mistaken = mistaken || err != nil

@@ -7,25 +7,22 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-func TestOwnKindsReportIgnoredTagsAndWaitingUnits(t *testing.T) {
+func TestOwnKindsHaveTagsAndReportWaitingUnits(t *testing.T) {
 	type spec struct {
 		Script string `json:"script" minLength:"1"`
 	}
 	type step = kind.Object[spec, agent.UnitStatus]
 	type flow = kind.Object[spec, struct{}]
-	steps := kind.Must(crd.Tagged(kind.Must(kind.Define[spec, agent.UnitStatus]("example.com/v1", "Step"))))
+	steps := kind.Must(kind.Define[spec, agent.UnitStatus]("example.com/v1", "Step"))
 	sets := kind.Must(agent.DefineSet[spec](steps.Kind(), "StepSet"))
 	flows := kind.Must(kind.Define[spec, struct{}]("example.com/v1", "Flow"))
 	hosts := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Host")).ClusterScoped()
@@ -37,7 +34,6 @@ func TestOwnKindsReportIgnoredTagsAndWaitingUnits(t *testing.T) {
 		return controller.Result{}, err
 	}
 	synctest.Test(t, func(t *testing.T) {
-		core, logs := observer.New(zap.WarnLevel)
 		fleet := agenttest.New(t, controlplane.Config{
 			Kinds:       []*kind.Kind{steps.Kind(), sets.Kind(), flows.Kind(), hosts.Kind()},
 			Agents:      []controlplane.Agents{{Kind: hosts.Kind(), Runs: []agent.AnyUnits{agent.Units[*step]{Kind: steps, Sets: sets.Kind()}}}},
@@ -45,12 +41,8 @@ func TestOwnKindsReportIgnoredTagsAndWaitingUnits(t *testing.T) {
 			Manifest: `{apiVersion: example.com/v1, kind: Flow, metadata: {name: big}, spec: {script: make}}
 ---
 {apiVersion: example.com/v1, kind: StepSet, metadata: {name: web}, spec: {template: {spec: {script: serve}}}}`,
-			Logger: zap.New(core),
 		})
 		require.NoError(t, fleet.ControlPlane().Health())
-		warnings := logs.FilterMessageSnippet("struct tags").All()
-		require.Len(t, warnings, 1)
-		require.Regexp(t, `Flow .*spec.script: minLength.*crd.Tagged`, warnings[0].Message)
 		_, err := client.Apply(t.Context(), fleet.Client(), fleet.ControlPlane().Kinds(),
 			[]byte(`{apiVersion: example.com/v1, kind: StepSet, metadata: {name: empty}, spec: {template: {spec: {}}}}`))
 		require.ErrorContains(t, err, "spec.template.spec.script")

@@ -122,6 +122,8 @@ var rules = []rule{
 		"internal/rungroup",
 	}, "a node knows the cluster only through HTTPS"},
 	{"internal/kubernetes/structtags", []string{"apiserver/kind"}, "it reads tags, and applies none"},
+	{"internal/kubernetes/ownkinds", []string{"apiserver/kind", "apiserver/crd", "internal/kubernetes/structtags"},
+		"control planes and test kits share it"},
 	{"internal/cluster/systemobjects", []string{
 		"internal/kubernetes/persistent",
 		"store", "apiserver/kind", "apiserver/client/...", "apiserver/authz", "apiserver/builtin", "apiserver/wire", "controller",
@@ -366,7 +368,7 @@ var rules = []rule{
 		"apiserver/internal/gonames", "internal/kubernetes/jsonpath", "internal/kubernetes/servicecidr", "apiserver/internal/twins",
 	}, "behaviour of kinds; imported only by who assembles a server"},
 	{"apiserver", []string{
-		"internal/kubernetes/protoenvelope",
+		"internal/kubernetes/protoenvelope", "internal/kubernetes/structtags",
 		"internal/conn/duplex", "internal/conn/shares", "apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody",
 		"internal/host/memlimit", "internal/host/heapsize", "internal/conn/wellknown", "internal/telemetry/tracing",
 		"internal/conn/unitcall", "internal/storageversion",
