@@ -104,9 +104,7 @@ func (s stage) complaint(lenient bool, others ...stage) string {
 		}
 	}
 	if lenient || len(s.rest().failing) > 0 { // "still reconciling" reports neither an error nor a refusal
-		maps.DeleteFunc(own, func(key, message string) bool {
-			return s.predatesError(key) || slices.ContainsFunc(others, func(other stage) bool { return other.passesThrough(key, message) })
-		})
+		maps.DeleteFunc(own, func(key, message string) bool { return s.isPlaceholder(key, message, others) })
 	}
 	if len(own) == 0 {
 		return ""
