@@ -22,7 +22,8 @@ import (
 //	})
 //
 // The scenario may use managertest.New instead, for a controller-runtime manager. Each run has its own testing/synctest
-// bubble, so Explore must be called outside one. Runs are sequential and must share no state.
+// bubble, so Explore must be called outside one. Runs are sequential and must share no state. During a search, the
+// process's KUBECONFIG names nothing that can be loaded, so that a controller cannot reach the user's cluster by mistake.
 //
 // Explore is Explorer{}.Explore.
 func Explore(t *testing.T, scenario func(t *T)) {
@@ -103,14 +104,10 @@ type Explorer struct {
 
 	// Accepted is the path of a file of accepted findings, which do not fail the test. With the environment variable KEELSON_ACCEPT=1,
 	// the search writes its findings there, and removes those that no longer occur. A file that does not exist accepts nothing. Each
-	// test needs its own file.
+	// test needs its own file. Empty means that there is no such file.
 	//
 	// Once the file exists, a new finding fails the test only if it occurs in each of 20 replays, or if Replays is negative. Otherwise
 	// it is printed. Those replays may exceed Budget. An update exceeds Budget, Runs and Pairs, to cover what later searches may reach.
-	//
-	// Empty means that there is no such file. The newer checks then only print their findings: these are the check rejected, the
-	// classes foreign-label and foreign-finalizer just before a write, pod-terminating, node-lost, no-webhooks, and what is
-	// learned from the code.
 	Accepted string
 }
 

@@ -1,7 +1,6 @@
 package managertest_test
 
 import (
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -98,11 +97,4 @@ func TestInputsAreLearnedFromTheCode(t *testing.T) {
 			require.Len(t, operator.Search(t).Findings, 1)
 		})
 	}
-}
-
-func TestEarlierFileLearnsNothing(t *testing.T) {
-	testenv.Long(t)
-	operator := lampOperator(t, "number", "edit")
-	require.NoError(t, os.WriteFile(operator.Explorer.Accepted, nil, 0o600))
-	require.Empty(t, operator.Search(t).Findings)
 }

@@ -136,9 +136,6 @@ type worldKey struct{}
 
 // world returns the Nodes of a run: those of the samples, or else three.
 func (o Operator) world(run *explore.Run) world {
-	if !run.SeveralNodes() {
-		return world{nodes: 1}
-	}
 	if w, ok := run.Shared().Load(worldKey{}); ok {
 		return w.(world)
 	}

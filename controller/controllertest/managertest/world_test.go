@@ -224,17 +224,12 @@ func TestBugsOfPlacementAreFound(t *testing.T) {
 	}
 }
 
-func TestEarlierFilesAndReplaysKeepTheirSearch(t *testing.T) {
+func TestAnAcceptedFileDoesNotNarrowTheSearch(t *testing.T) {
 	testenv.Long(t)
 	k := &ringKeeper{label: corev1.LabelTopologyZone, bug: "assumes the Node"}
 	operator := k.operator(t, fmt.Sprintf(ringSample, ""))
-	operator.Explorer.Replay = "seed=0;error@1:create Deployment default/db#1"
-	require.Empty(t, operator.Search(t).Findings)
-	require.Equal(t, []string{"node"}, k.nodes())
-
-	const earlier = "# Findings of Explore that do not fail the test. KEELSON_ACCEPT=1 go test updates this file.\n"
-	require.NoError(t, os.WriteFile(operator.Explorer.Accepted, []byte(earlier), 0o600))
-	operator.Explorer.Replay = ""
+	const header = "# Findings of Explore that do not fail the test. KEELSON_ACCEPT=1 go test updates this file.\n"
+	require.NoError(t, os.WriteFile(operator.Explorer.Accepted, []byte(header), 0o600))
 	operator.Explorer.Skip = []string{
 		"edit", "name", "neighbor", "never-ready", "error", "outage", "lost-reply", "conflict", "crash-before", "crash-after", "crash-long",
 		"delay", "overtake", "down", "late", "lag", "missed", "slow-cluster", "delete-owned", "change-owned", "pod-slow", "pod-unready",
@@ -242,17 +237,7 @@ func TestEarlierFilesAndReplaysKeepTheirSearch(t *testing.T) {
 	}
 	operator.Values = map[string][]any{"spec": {}}
 	report := operator.Search(t)
-	require.Empty(t, report.Findings)
-	require.Contains(t, report.String(), "is from an earlier release")
-	require.Equal(t, []string{"node"}, k.nodes())
-
-	t.Setenv("KEELSON_ACCEPT", "1")
-	require.Empty(t, operator.Search(t).Findings)
-	t.Setenv("KEELSON_ACCEPT", "")
-	report = operator.Search(t)
-	require.Empty(t, report.Findings)
-	require.Contains(t, report.String(), "accepts: 1")
-	require.NotContains(t, report.String(), "is from an earlier release")
+	require.Len(t, report.Findings, 1, report)
 }
 
 const portWebhook = `

@@ -167,19 +167,12 @@ func (s *search) conclude() {
 		if whole {
 			s.err = a.claim(s.t.Name())
 		}
-		if s.derived && (s.cfg.Replay == "" || !a.exists) {
-			a.setScope(s.scopeLine())
-		}
 		if s.err == nil {
 			s.err = a.write(stale)
 		}
 		s.notice("wrote %s; accepted findings: %d", a.path, len(all))
-	case a.path == "" && len(s.Advisories) > 0:
-		s.notice("findings of newer checks fail the test only if Explorer.Accepted names a file of accepted findings")
 	case a.path != "" && len(s.Findings) > 0:
 		s.notice("to accept these findings, run the test with %s=1, and review %s", AcceptVariable, a.path)
-	case len(s.Advisories) > 0 && s.dependsOnCoverage():
-		s.notice("some findings do not fail the test, because coverage has guided this search, or the one that wrote %s", a.path)
 	case len(s.intermittent) > 0:
 		s.notice("new findings that do not occur in every replay do not fail the test, because %s exists", a.path)
 	}
@@ -202,25 +195,18 @@ func (s *search) conclude() {
 	}
 }
 
-func (s *search) dependsOnCoverage() bool { return s.derived && s.wide && s.followsByChance() }
-
 // standing is the effect of a finding on the test.
 type standing int
 
 const (
 	failing  standing = iota
-	advisory          // it is only printed, because it is intermittent, or because the test may be older than its check
+	advisory          // it is only printed, because it is intermittent
 	excused           // the file accepts it
 )
 
 func (s *search) standingOf(e evidence) standing {
-	switch {
-	case s.accepted.updating || (s.accepted.exists && len(s.accepted.lacking(e)) == 0):
+	if s.accepted.updating || (s.accepted.exists && len(s.accepted.lacking(e)) == 0) {
 		return excused
-	case s.accepted.path == "" && (e.isNewer() || s.following):
-		return advisory
-	case s.following && s.followsByChance():
-		return advisory
 	}
 	return failing
 }
@@ -228,9 +214,4 @@ func (s *search) standingOf(e evidence) standing {
 // fails reports whether a finding so far fails the test.
 func (s *search) fails() bool {
 	return slices.ContainsFunc(s.Findings, func(f *Finding) bool { return f.standing == failing })
-}
-
-// isNewer reports whether the evidence comes from a check or fault that the first release of Explore with inputs did not have.
-func (e evidence) isNewer() bool {
-	return e.problems[0].check == checkRejected || slices.ContainsFunc(e.run.plan.faults, fault.races) || e.isWider()
 }

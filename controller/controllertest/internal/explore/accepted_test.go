@@ -123,8 +123,7 @@ func TestPrintedIgnoreRemovesTheWholeFinding(t *testing.T) {
 	}
 }
 
-// TestNewerChecks also requires that their findings fail a test only if it has a file of accepted findings.
-func TestNewerChecks(t *testing.T) {
+func TestRejectionsAndRacesFailWithoutAFile(t *testing.T) {
 	patch := func(ctx context.Context, c client.Client, data string) error {
 		_, err := c.Do(ctx, &client.Request{
 			Verb: client.Patch, Kind: kind.ConfigMap.Kind(), Namespace: "default", Name: "a",
@@ -172,17 +171,13 @@ func TestNewerChecks(t *testing.T) {
 		"no race": {"foreign-finalizer", "", finalize(true)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			found := searchWith(t, c.class, filepath.Join(t.TempDir(), "none.txt"), lifecycle(c.sync)).Findings
+			found := searchWith(t, c.class, "", lifecycle(c.sync)).Findings
 			if c.want == "" {
 				require.Empty(t, found)
 				return
 			}
 			require.Len(t, found, 1)
 			require.Contains(t, found[0].Text, c.want)
-
-			without := searchWith(t, c.class, "", lifecycle(c.sync))
-			require.Empty(t, without.Findings)
-			require.Len(t, without.Advisories, 1)
 		})
 	}
 }

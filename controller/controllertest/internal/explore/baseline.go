@@ -26,7 +26,6 @@ func (s *search) firstReference() *reference {
 func (s *search) prepare(p plan, script *script) *reference {
 	s.t.Helper()
 	ref := newReference()
-	p.nodes = s.usesNodes
 	var runs []*Run
 	for variant := 2; variant >= 0; variant-- {
 		t := trial{plan: p, ref: ref, script: script, variant: variant, logging: variant == 0 && s.cfg.Replay == p.String()}

@@ -28,11 +28,10 @@ var startDir, _ = os.Getwd()
 
 // coverageRequest asks a child process to repeat runs of a search. A test binary writes its coverage profile only when it exits.
 type coverageRequest struct {
-	Search       string // distinguishes it from other searches of the test
-	SeveralNodes bool
-	Start        float64  // the coverage before the search
-	Gains        []string // the replay lines of the runs that have raised the coverage
-	All          []string // those of all runs
+	Search string   // distinguishes it from other searches of the test
+	Start  float64  // the coverage before the search
+	Gains  []string // the replay lines of the runs that have raised the coverage
+	All    []string // those of all runs
 }
 
 // searchCounts has the number of searches of each *testing.T that is running.
@@ -65,7 +64,7 @@ func (c *coverageRequest) add(p plan, before float64) {
 // end.
 func (s *search) reachSummary() []string {
 	const most = 8
-	nothingToReport := !s.wide || s.program == nil || s.program.IsEmpty()
+	nothingToReport := s.program == nil || s.program.IsEmpty()
 	switch {
 	case nothingToReport || os.Getenv(coverageVariable) != "":
 		return nil
@@ -97,7 +96,6 @@ func (s *search) reachSummary() []string {
 func (s *search) profile() (string, error) {
 	dir := s.t.TempDir()
 	request, profile := filepath.Join(dir, "request.json"), filepath.Join(dir, "profile.txt")
-	s.coverage.SeveralNodes = s.severalNodes
 	binary, err := os.Executable()
 	if err = errors.Join(err, files.ReplacePath(request, []byte(encode(s.coverage)), 0o600)); err != nil {
 		return "", err
@@ -165,7 +163,7 @@ func (s *search) serveCoverageRequest() {
 	if request.Start > s.coverage.Start { // earlier tests have run some of the code, so any run may be the one that reaches it
 		lines = request.All
 	}
-	s.announce, s.accepted, s.wide, s.severalNodes = func(*Finding) {}, &accepted{}, true, request.SeveralNodes
+	s.announce, s.accepted = func(*Finding) {}, &accepted{}
 	s.beginReplay(plan{seed: s.cfg.Seed}.String(), s.cfg.Seed)
 	if ref := s.prepare(plan{seed: s.cfg.Seed}, nil); ref != nil {
 		inputs := newInputSearch(s, ref)

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	followShare   = 0.45 // of the remaining budget, for following up on discoveries before the usual faults; see scopeLine
+	followShare   = 0.45 // of the remaining budget, for following up on discoveries before the usual faults
 	minFollowRuns = 8    // for the combinations of one discovery, and again for its faults
 	maxCombined   = 3    // edits on top of each other
 )
@@ -63,7 +63,7 @@ func (s *inputSearch) conductGuided(e experiment) (instead []experiment) {
 	s.novel, s.marks = false, nil
 	before := testing.Coverage()
 	instead = s.conduct(e)
-	foundNothing := !s.wide || (!s.novel && (!s.hasCoverage || testing.Coverage() == before))
+	foundNothing := !s.novel && (!s.hasCoverage || testing.Coverage() == before)
 	if foundNothing {
 		return instead
 	}
@@ -92,8 +92,6 @@ func (g *guide) discover(d discovery) {
 // follow gives the pending discoveries a part of the remaining budget.
 func (s *inputSearch) follow(part float64) {
 	s.t.Helper()
-	s.following = true
-	defer func() { s.following = false }()
 	enough := s.budget.portion(part)
 	for len(s.pending) > 0 && !s.stopped() && !enough() {
 		d := s.pending[0]
@@ -236,11 +234,9 @@ func (s *inputSearch) injectFaults(d discovery, ref *reference, enough func() bo
 }
 
 func (s *inputSearch) guideSummary() (lines []string) {
-	switch {
-	case !s.wide:
-	case s.program.IsEmpty():
+	if s.program.IsEmpty() {
 		lines = append(lines, "no input was learned from the code: it is not in the test's module, or in a directory that replaces one")
-	default:
+	} else {
 		lines = append(lines, fmt.Sprintf("%d edits were learned from the code", len(s.learned)))
 	}
 	if len(s.discoveries) > 0 {

@@ -176,7 +176,6 @@ func (f fault) describe() string {
 // plan is the content of a replay line.
 type plan struct {
 	seed       uint64
-	nodes      bool     // the run needs the cluster with several Nodes
 	experiment string   // the ID of a variation of the input, or empty
 	edits      []string // the IDs of the edits that are steps of a derived scenario
 	faults     []fault
@@ -184,9 +183,6 @@ type plan struct {
 
 func (p plan) String() string {
 	text := fmt.Sprintf("seed=%d", p.seed)
-	if p.nodes {
-		text += ";nodes"
-	}
 	if p.experiment != "" {
 		text += ";input=" + p.experiment
 	}
@@ -211,8 +207,7 @@ func parsePlan(text string) (plan, error) {
 	p := plan{seed: seed}
 	for _, part := range parts[1:] {
 		switch key, id, _ := strings.Cut(part, "="); key {
-		case "nodes":
-			p.nodes = true
+		case "nodes": // in the comments of accepted files that 896201d6 has written
 			continue
 		case "input":
 			p.experiment = id

@@ -168,7 +168,7 @@ func (s *faultSearch) judge(r *Run) bool {
 		return true
 	}
 	// An accepted finding must not keep pairs from being tried. What the file contains must not matter either: see accepted.
-	s.failed = s.failed || (s.accepted.path == "" && !slices.ContainsFunc(r.plan.faults, fault.races))
+	s.failed = s.failed || s.accepted.path == ""
 	for i := 0; len(r.plan.faults) > 1 && i < len(r.plan.faults) && s.cfg.Replay == ""; i++ {
 		if fewer := s.try(slices.Delete(slices.Clone(r.plan.faults), i, i+1)...); len(fewer.problems) > 0 {
 			r, i = fewer, -1

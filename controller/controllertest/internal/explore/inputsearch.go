@@ -75,9 +75,8 @@ func newInputSearch(s *search, ref *reference) *inputSearch {
 	in := &inputSearch{search: s, ref: ref, samples: ref.script.samples, effects: map[string]bool{}, refusals: map[string]string{}}
 	in.tried = map[string]int{}
 	in.usual = &creation{quick: stage{ref.base, ref.script.created}}
-	if s.program = loadProgram(); s.wide {
-		in.hints = s.program.Hints()
-	}
+	s.program = loadProgram()
+	in.hints = s.program.Hints()
 	in.behaviors = map[string]bool{}
 	in.noteBehavior(ref.base)
 	names := map[*sample][]string{}
@@ -162,7 +161,7 @@ func (s *inputSearch) otherClasses(names map[*sample][]string) []experiment {
 
 // hostsPods reports whether a sample is a Node in a cluster with pods. They do not move when it changes or joins, so the history matters.
 func (s *inputSearch) hostsPods(o *sample) bool {
-	return s.severalNodes && o.kind == "Node" && len(s.ref.base.readyPods(s.usual.quick.rest())) > 0
+	return o.kind == "Node" && len(s.ref.base.readyPods(s.usual.quick.rest())) > 0
 }
 
 func (s *inputSearch) selects(class, id string) bool {

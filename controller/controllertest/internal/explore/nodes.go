@@ -14,15 +14,6 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/placement"
 )
 
-// SeveralNodes reports whether a derived scenario places pods on several Nodes. Accepted files and replay lines of releases that had
-// one Node keep that cluster.
-func (r *Run) SeveralNodes() bool { return r.severalNodes }
-
-// usesNodes reports whether the Nodes of the cluster may have affected a run that has ended.
-func (r *Run) usesNodes() bool {
-	return r.severalNodes && r.samples != nil && (r.touched[kind.Pod.Kind().GroupResource()] || r.reads(kind.Node.Kind()))
-}
-
 // nodeFaults lists the loss of a Node after step i, if pods have started or the samples were created in that step. It prefers a Node
 // with pods. One that a sample names is needed, and stays.
 func (r *Run) nodeFaults(i int, started []*object) []fault {
@@ -127,7 +118,7 @@ var constraintPath = regexp.MustCompile(`\.(nodeSelector|affinity|tolerations|to
 // withoutPlacement drops the differences between two stages that may only reflect where pods run. A pod stays on its Node, so that depends
 // on the history.
 func withoutPlacement(problems []problem, a, b stage) []problem {
-	if len(problems) == 0 || !a.run.severalNodes {
+	if len(problems) == 0 {
 		return problems
 	}
 	sameNodes := slices.EqualFunc(a.rest().nodes, b.rest().nodes, func(x, y *corev1.Node) bool { return x.Name == y.Name })

@@ -20,10 +20,9 @@ func (p *Process) Logged(err error) {
 	})
 }
 
-// unreached returns why the controller may be waiting for its application at the end of a step, or an empty string. The search of an
-// older accepted file does not ask, so that it makes the same runs.
+// unreached returns why the controller may be waiting for its application at the end of a step, or an empty string.
 func (s stage) unreached() string {
-	if text := s.run.steps[s.step].unreached; text != "" && s.run.wide {
+	if text := s.run.steps[s.step].unreached; text != "" {
 		return "the controller cannot connect to its application: " + text
 	}
 	return ""

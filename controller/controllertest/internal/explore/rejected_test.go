@@ -88,13 +88,12 @@ func TestRejectedWrites(t *testing.T) {
 					})
 				}
 			})
-			require.Empty(t, found.Findings)
 			if c.want == "" {
-				require.Empty(t, found.Advisories)
+				require.Empty(t, found.Findings)
 				return
 			}
-			require.Len(t, found.Advisories, 1)
-			require.Contains(t, found.Advisories[0].Text, c.want)
+			require.Len(t, found.Findings, 1)
+			require.Contains(t, found.Findings[0].Text, c.want)
 		})
 	}
 }

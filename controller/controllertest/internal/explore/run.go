@@ -54,9 +54,6 @@ type Run struct {
 	ungated bool                          // requests and events do not wait for the driver
 	written map[schema.GroupResource]bool // by anyone, in earlier runs; nil in the first
 
-	wide         bool // see isWide
-	severalNodes bool
-
 	omitted  syncmap.Map  // the resources for which Uses has returned false
 	overdue  atomic.Bool  // the deadline has passed
 	progress atomic.Int64 // for the watchdog, like bubble

@@ -76,17 +76,11 @@ type search struct {
 	accepted *accepted
 	broken   bool // the scenario fails without faults, so nothing else was tried
 
-	wide         bool // see isWide
-	derived      bool // the scenario has samples
-	severalNodes bool
-	usesNodes    bool // in some run so far
-
 	offline []string // the controllers that fail for lack of their application; see noteOffline
 
 	program     *source.Program // of a derived scenario
 	coverage    coverageRequest
 	hasCoverage bool // the first runs have raised it, so it guides the search
-	following   bool // the current runs follow up on a discovery
 
 	shared   syncmap.Map
 	written  map[schema.GroupResource]bool // by anyone, in any run; nil before the first has ended
@@ -131,10 +125,10 @@ func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*
 	// The live heap is small and each run allocates much, so the collector would otherwise take a fifth of the time.
 	defer runtime.KeepAlive(make([]byte, ballastBytes))
 	bubble.InitResolver(t.Context())
+	defer hideKubeconfig()()
 	s.coverage = s.newCoverageRequest()
 	s.serveCoverageRequest()
-	s.wide = isWide(cfg, accepted)
-	if s.severalNodes = s.wide; cfg.Replay == "" {
+	if cfg.Replay == "" {
 		s.explore()
 	} else {
 		s.replay()
@@ -197,7 +191,6 @@ func (s *search) replay() {
 		return
 	}
 	s.beginReplay(s.cfg.Replay, p.seed)
-	s.severalNodes, s.usesNodes = p.nodes, p.nodes
 	s.Summary = "replayed " + s.cfg.Replay
 	ref := s.prepare(plan{seed: p.seed}, nil)
 	occurs := true
@@ -251,9 +244,7 @@ func (s *search) execute(t trial) *Run {
 	for {
 		s.Runs++
 		s.budget.spent++
-		t.plan.nodes = s.usesNodes
-		r := &Run{trial: t, cfg: s.cfg, shared: &s.shared, ungated: s.ungated, written: maps.Clone(s.written), severalNodes: s.severalNodes}
-		r.wide = s.wide
+		r := &Run{trial: t, cfg: s.cfg, shared: &s.shared, ungated: s.ungated, written: maps.Clone(s.written)}
 		began, covered := time.Now(), testing.Coverage()
 		if stalled := r.supervise(s.t, s.scenario, s.budget.end); stalled != nil {
 			if stalled.mutex && !s.ungated { // the holder of the mutex waits at the gate
@@ -264,8 +255,6 @@ func (s *search) execute(t trial) *Run {
 		}
 		r.took = time.Since(began)
 		r.release()
-		s.derived, s.usesNodes = s.derived || r.samples != nil, s.usesNodes || r.usesNodes()
-		r.plan.nodes = s.usesNodes
 		s.coverage.add(r.plan, covered)
 		if len(r.problems) > 0 && r.problems[0].check == checkMisuse {
 			s.err = cmp.Or(s.err, errors.New(r.problems[0].text))
@@ -323,9 +312,6 @@ func (s *search) notice(format string, args ...any) {
 }
 
 func (s *search) wants(class string) bool {
-	if !s.wide && slices.Contains(widerClasses(), class) {
-		return false
-	}
 	return !slices.Contains(s.cfg.Skip, class) && (len(s.cfg.Only) == 0 || slices.Contains(s.cfg.Only, class))
 }
 

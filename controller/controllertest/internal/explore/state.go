@@ -43,7 +43,7 @@ func (r *Run) snapshot() *snapshot {
 	kinds := maps.Clone(r.kinds)
 	r.mu.Unlock()
 	c := r.clientFor(authn.System(intruder))
-	if r.severalNodes && r.samples != nil {
+	if r.samples != nil {
 		if nodes, err := client.For(c, kind.Node).List(r.ctx); err == nil {
 			s.nodes = nodes.Items
 		}

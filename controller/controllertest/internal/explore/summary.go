@@ -29,10 +29,6 @@ func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 	if inputs != nil && inputs.cut && !s.budget.exhausted() {
 		s.notice("the search is incomplete, because inputs that reach new code get only a part of it: raise Explorer.Runs or Budget")
 	}
-	if inputs != nil && !s.wide {
-		const text = "%s is from an earlier release, so this is that release's search: for the wider one, run the test with %s=1"
-		s.notice(text, s.accepted.path, AcceptVariable)
-	}
 	if inputs != nil {
 		for _, err := range inputs.samples.skipped {
 			s.notice("not used as a sample: %v", err)

@@ -62,7 +62,6 @@ func (o operator) with(t *testing.T, bug string) managertest.Operator {
 		Setup:    func(t *controllertest.T, _ *managertest.ControlPlane) { dns = newZone(t) },
 		Explorer: controllertest.Explorer{Pairs: -1, Replays: -1, Budget: -1},
 	}
-	subject.Explorer.Accepted = filepath.Join(t.TempDir(), "none.txt") // so that all checks count
 	if o.previous {
 		subject.Previous = managertest.Controllers(config, version(true))
 	}
