@@ -3,6 +3,7 @@ package app_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -29,7 +30,7 @@ type modelServer struct {
 	hung                   atomic.Bool
 }
 
-func (m *modelServer) start(t *testing.T, private bool) *agenttest.Fleet {
+func (m *modelServer) start(t testing.TB, private bool) *agenttest.Fleet {
 	runner := container.Runner(&container.Host{}, tasks, func(u *task) container.Spec {
 		spec := container.Spec{Command: []string{"serve"}, Ports: map[string]int{"http": 8080}}
 		spec.Readiness = container.Probe{Port: 8080, Path: "/ready", Period: time.Second}
@@ -119,7 +120,7 @@ func TestReplaceRunKeepsProbesOnlyAfterReplaceContainer(t *testing.T) {
 			var m modelServer
 			fleet := m.start(t, false)
 			if keeps {
-				agenttest.ReplaceContainer(fleet, tasks, succeed, nil)
+				agenttest.ReplaceContainer(fleet, tasks, succeed, m.exec)
 			}
 			agenttest.ReplaceRun(fleet, tasks, loadAndServe)
 			fleet.Join("a")
@@ -131,4 +132,26 @@ func TestReplaceRunKeepsProbesOnlyAfterReplaceContainer(t *testing.T) {
 			require.Zero(t, m.wrappedRuns.Load())
 		})
 	}
+}
+
+// failures records the errors of a test instead of failing it.
+type failures struct {
+	testing.TB
+	texts chan string
+}
+
+func (f failures) Errorf(format string, args ...any) { f.texts <- fmt.Sprintf(format, args...) }
+
+func TestACommandWithoutExecFailsTheTest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m modelServer
+		reported := failures{TB: t, texts: make(chan string, 100)}
+		fleet := m.start(reported, false)
+		agenttest.ReplaceContainer(fleet, tasks, loadAndServe, nil)
+		fleet.Join("a")
+		require.NoError(t, create(t, fleet.Client(), tasks, "model", taskSpec{Script: "mapped"}))
+		fleet.Advance(10 * time.Second)
+		require.Len(t, reported.texts, 1)
+		require.Contains(t, <-reported.texts, `runs the command ["ping"], but exec is nil`)
+	})
 }

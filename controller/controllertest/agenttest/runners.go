@@ -2,7 +2,9 @@ package agenttest
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -28,13 +30,18 @@ func ReplaceRun[U kind.Instance](f *Fleet, t kind.Type[U], run func(ctx context.
 // around its functions. Only the container is replaced, by run. The Spec is validated, and no image is pulled.
 //
 // A probe of a port reaches the listener that run gets from Task.Listen, so the port must be among the unit's Needs.Ports. exec runs the
-// commands of probes and of the exec subresource. If it is nil, each command succeeds without output.
+// commands of probes and of the exec subresource. If it is nil, the first command fails the test.
 func ReplaceContainer[U kind.Instance](f *Fleet, t kind.Type[U], run func(ctx context.Context, t *agent.Task[U]) error,
 	exec func(ctx context.Context, t *agent.Task[U], e *agent.Exec) error,
 ) {
 	f.t.Helper()
 	if exec == nil {
-		exec = func(context.Context, *agent.Task[U], *agent.Exec) error { return nil }
+		var reported sync.Once
+		exec = func(_ context.Context, _ *agent.Task[U], e *agent.Exec) error {
+			err := fmt.Errorf("a unit of %s runs the command %q, but exec is nil: pass a function that fakes it", t.Kind(), e.Command)
+			reported.Do(func() { f.t.Errorf("agenttest: ReplaceContainer: %v", err) })
+			return err
+		}
 	}
 	replacement := &agentapi.Replacement{Runner: agent.Runner[U]{Run: run, Exec: exec}, Dial: f.ports.Dial}
 	changeRunner(f, "ReplaceContainer", t, run, func(runner *agent.Runner[U]) {
