@@ -37,7 +37,7 @@ type tunedNode struct {
 }
 
 func newTunedNode(t *testing.T, rt *runtimetest.Runtime, face kruntime.Runtime, config kubelet.Config) *tunedNode {
-	cp := controllertest.New(t)
+	cp := controllertest.New(t, controllertest.DisableAdmission("Priority", "PodResizeValidator"))
 	cp.Apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: kube-node-lease}")
 	n := &tunedNode{node: &node{t: t, cp: cp, rt: rt, face: face, root: t.TempDir(), machine: fstest.MapFS{}}, config: config, cgroups: t.TempDir()}
 	n.config.NodeName, n.config.Root, n.config.Logger = "n1", n.root, zaptest.NewLogger(t)

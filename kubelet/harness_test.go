@@ -47,7 +47,9 @@ func newNode(t *testing.T, rt *runtimetest.Runtime) *node { return newNodeOn(t, 
 
 // newNodeOn is newNode with a wrapper around the kubelet's fake runtime.
 func newNodeOn(t *testing.T, rt *runtimetest.Runtime, face kruntime.Runtime) *node {
-	cp := controllertest.New(t)
+	// The tests write the priorities, overheads and sizes that these plugins would derive or reject.
+	unchecked := controllertest.DisableAdmission("Priority", "RuntimeClass", "PodResizeValidator")
+	cp := controllertest.New(t, unchecked, controllertest.ExtraFeatureGates())
 	cp.Apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: kube-node-lease}")
 	n := &node{t: t, cp: cp, rt: rt, face: face, api: cp.Faults.Wrap(cp.Client), root: t.TempDir()}
 	n.start()

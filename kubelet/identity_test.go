@@ -12,7 +12,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/certificate"
 	"github.com/keelson-dev/keelson/controller/controllertest"
@@ -27,7 +26,7 @@ func TestIdentityOutlivesItsCertificates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, err := pki.NewCA("test", 0)
 		require.NoError(t, err)
-		cp := controllertest.New(t, controllertest.Admission(builtin.Requester()))
+		cp := controllertest.New(t)
 		require.NoError(t, certificate.New(cp.Manager, certificate.Config{
 			Authority: ca, Validity: 30 * time.Hour, Hosts: []string{"api"}, Allowed: func(context.Context, authorizationv1.SubjectAccessReviewSpec) (bool, error) { return true, nil },
 		}))

@@ -79,7 +79,7 @@ func newPool(t *testing.T) *pool {
 		return node
 	}
 	p.work = scheduler.Place(p.builds, p.runners, asPod, asNode, p.bind)
-	p.cp = controllertest.New(t, controllertest.Kinds(p.runners.Kind(), p.builds.Kind()))
+	p.cp = newControlPlane(t, controllertest.Kinds(p.runners.Kind(), p.builds.Kind()))
 	return p
 }
 
@@ -192,7 +192,7 @@ func TestNewUnitsDoNotOvertakeABacklog(t *testing.T) {
 
 func TestNewPodsDoNotOvertakeABacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		addNode(cp, "n", "1")
 		for i := range 10 {
 			p := withPriority(newPod(fmt.Sprint("important", i), "1"), 10)
@@ -397,7 +397,7 @@ func TestPreemptionBacksOffButPlacementDoesNot(t *testing.T) {
 
 func TestGangKeepsItsTurnAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		addNode(cp, "n", "2")
 		controllertest.Create(cp, kind.PodGroup, podGroup("train", 2))
 		createAll(cp, gangOf("train", 2, "1"))
@@ -413,7 +413,7 @@ func TestGangKeepsItsTurnAfterARestart(t *testing.T) {
 // The pod that the others want to be near is assumed long before it is reported as bound.
 func TestAffinityToAnAssumedPodKeepsTheOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		addNode(cp, "n", "2")
 		db := newPod("db", "1")
 		db.Labels = map[string]string{"app": "db"}

@@ -40,7 +40,7 @@ func endPods(t *testing.T, cp *controllertest.ControlPlane, phases ...corev1.Pod
 }
 
 func withGangOfTwo(t *testing.T) *controllertest.ControlPlane {
-	cp := controllertest.New(t)
+	cp := newControlPlane(t)
 	require.NoError(t, jobcontroller.New(cp.Manager, jobcontroller.Config{}))
 	cp.Start()
 	addNode(cp, "a", "2")
@@ -135,7 +135,7 @@ func (p *pausing) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 func TestAMemberThatLeavesDuringADecisionDoesNotCount(t *testing.T) {
 	for _, size := range []int{2, 3} { // one replacement, and several
 		synctest.Test(t, func(t *testing.T) {
-			cp := controllertest.New(t)
+			cp := newControlPlane(t)
 			addNode(cp, "a", "8")
 			controllertest.Create(cp, kind.PodGroup, podGroup("train", int32(size)))
 			pods := gangOf("train", size, "1")

@@ -69,7 +69,7 @@ func groupCondition(cp *controllertest.ControlPlane, name string) metav1.Conditi
 
 func TestGangIsPlacedWholeOrNotAtAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		s := run(t, cp, cp.Client, scheduler.Config{})
 		addNode(cp, "a", "4")
 		createAll(cp, gangOf("train", 2, "2"))
@@ -124,7 +124,7 @@ func (f failing) PreBind(_ context.Context, _ *scheduler.Cycle, _ *scheduler.Tar
 
 func TestGangIsBoundOnceAllCanBe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		f := failing{new(atomic.Int32)}
 		f.left.Store(3)
 		run(t, cp, cp.Client, scheduler.Config{InitialBackoff: 5 * time.Second}, f)
@@ -171,7 +171,7 @@ func TestGangsMakeRoomOnlyIfItHelps(t *testing.T) {
 
 func TestGangStaysInOneDomain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		run(t, cp, cp.Client, scheduler.Config{})
 		for _, n := range []string{"a1", "a2", "b1", "b2", "b3"} {
 			addNode(cp, n, "2")
@@ -243,7 +243,7 @@ func TestGangsNeverHoldHalf(t *testing.T) {
 	testenv.Long(t)
 	for seed := range uint64(3) {
 		synctest.Test(t, func(t *testing.T) {
-			cp := controllertest.New(t)
+			cp := newControlPlane(t)
 			random := rand.New(rand.NewPCG(seed, 1))
 			run(t, cp, cp.Client, scheduler.Config{})
 			for i := range 4 {

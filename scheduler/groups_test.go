@@ -13,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
@@ -50,7 +49,7 @@ func (e even) Score(c *scheduler.Cycle, t *scheduler.Target) int64 { return min(
 // plugin evaluates every node.
 func TestGroupsDecideAsAllNodes(t *testing.T) {
 	testenv.Long(t)
-	cp := controllertest.New(t)
+	cp := newControlPlane(t)
 	var placed, nowhere, ungrouped, beside int
 	for seed := range uint64(150) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -287,7 +286,7 @@ func (w *world) constraint() corev1.TopologySpreadConstraint {
 
 // TestEqualNodesAreChosenEquallyOften removes each pod at once, so that all nodes stay equal, and repeats that for several kinds of pods.
 func TestEqualNodesAreChosenEquallyOften(t *testing.T) {
-	s, err := scheduler.New(controllertest.New(t).Client, plugins.Default(), scheduler.Config{})
+	s, err := scheduler.New(newControlPlane(t).Client, plugins.Default(), scheduler.Config{})
 	require.NoError(t, err)
 	const nodes, each = 200, 50
 	for i := range nodes {

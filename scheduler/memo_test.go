@@ -16,7 +16,6 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
@@ -96,7 +95,7 @@ type unsearched struct{ *plugins.Preemption }
 // results of other pods, with those of all plugins on all nodes.
 func TestRememberedRoomIsAsAskedAnew(t *testing.T) {
 	testenv.Long(t)
-	cp := controllertest.New(t)
+	cp := newControlPlane(t)
 	var preempted, nowhere, remembered, again int
 	for seed := range uint64(150) {
 		r := rand.New(rand.NewPCG(seed, 2))
@@ -228,7 +227,7 @@ func TestRememberedRoomIsAsAskedAnew(t *testing.T) {
 // TestRoomBesideAntiAffinity has two pods that differ only in a label, which the anti-affinity of a pod nominated to the same node
 // excludes.
 func TestRoomBesideAntiAffinity(t *testing.T) {
-	s, err := scheduler.New(controllertest.New(t).Client, plugins.Default(), scheduler.Config{})
+	s, err := scheduler.New(newControlPlane(t).Client, plugins.Default(), scheduler.Config{})
 	require.NoError(t, err)
 	s.ReportNode(roomyNode(0))
 	low := newPod("low", "32")
@@ -262,7 +261,7 @@ func (p tidy) Preempt(_ *scheduler.Cycle, rejected map[string]*scheduler.Verdict
 // the second.
 func TestPreemptorsHaveTheirOwnMap(t *testing.T) {
 	var told []int
-	s, err := scheduler.New(controllertest.New(t).Client, append(plugins.Default(), tidy{&told}), scheduler.Config{})
+	s, err := scheduler.New(newControlPlane(t).Client, append(plugins.Default(), tidy{&told}), scheduler.Config{})
 	require.NoError(t, err)
 	s.ReportNode(roomyNode(0))
 	for _, name := range []string{"first", "second"} {

@@ -31,7 +31,7 @@ func withPriority(p *corev1.Pod, n int32) *corev1.Pod {
 
 // withAgents starts a control plane whose pods take their whole grace period to terminate.
 func withAgents(t *testing.T) *controllertest.ControlPlane {
-	cp := controllertest.New(t)
+	cp := newControlPlane(t)
 	controllertest.AddNodeAgent(cp, controllertest.NodeAgent{Gone: func(p *corev1.Pod) bool { return !time.Now().Before(p.DeletionTimestamp.Time) }})
 	cp.Start()
 	return cp

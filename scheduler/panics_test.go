@@ -143,7 +143,7 @@ func TestPanicConcernsOneUnit(t *testing.T) {
 	} {
 		t.Run(stage, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				cp := controllertest.New(t)
+				cp := newControlPlane(t)
 				counts := prometheus.NewPedanticRegistry()
 				all := append([]scheduler.Plugin{mine{stage}}, plugins.Default()...)
 				s, err := scheduler.New(cp.Client, all, scheduler.Config{Metrics: counts})

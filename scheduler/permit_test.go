@@ -36,7 +36,7 @@ func waits(limit time.Duration) (*scheduler.Verdict, time.Duration) {
 // TestPermitBeforeTheWait allows a pod before the plugin has returned that the pod has to wait.
 func TestPermitBeforeTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		var s *scheduler.Scheduler
 		early := func(name string) permit {
 			return permit{name, func(unit controller.Key) (*scheduler.Verdict, time.Duration) {
@@ -59,7 +59,7 @@ func TestPermitBeforeTheWait(t *testing.T) {
 func TestPairsAreBoundTogether(t *testing.T) {
 	const pairs = 200
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		var s *scheduler.Scheduler
 		var mu sync.Mutex
 		first := map[string]controller.Key{}
@@ -93,7 +93,7 @@ func TestPairsAreBoundTogether(t *testing.T) {
 // TestEachPermitHasItsTime has the plugin with the shorter timeout allow the pod, and the other plugin only after that timeout.
 func TestEachPermitHasItsTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		within := func(name string, limit time.Duration) permit {
 			return permit{name, func(controller.Key) (*scheduler.Verdict, time.Duration) { return waits(limit) }}
 		}
@@ -136,7 +136,7 @@ func newUndoing() undoing {
 
 func TestWaitingPodFollowsItsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp, gate := controllertest.New(t), newUndoing()
+		cp, gate := newControlPlane(t), newUndoing()
 		s := run(t, cp, cp.Client, scheduler.Config{}, gate)
 		addNode(cp, "first", "1")
 		p := controllertest.Create(cp, kind.Pod, newPod("p", "1"))
@@ -159,7 +159,7 @@ func TestWaitingPodFollowsItsNode(t *testing.T) {
 
 func TestUnreserveCanWorkDuringAStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp, gate := controllertest.New(t), newUndoing()
+		cp, gate := newControlPlane(t), newUndoing()
 		s, err := scheduler.New(cp.Client, []scheduler.Plugin{gate}, scheduler.Config{})
 		require.NoError(t, err)
 		addNode(cp, "n", "1")

@@ -9,7 +9,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -43,7 +42,7 @@ func (v visitedNodes) Filter(_ *scheduler.Cycle, t *scheduler.Target) *scheduler
 }
 
 func TestPinnedPodVisitsOnlyItsNode(t *testing.T) {
-	cp := controllertest.New(t)
+	cp := newControlPlane(t)
 	for name, test := range map[string]struct {
 		plugins []scheduler.Plugin
 		nodes   []string

@@ -174,7 +174,7 @@ func (c *preemptionCase) populate(cp *controllertest.ControlPlane) {
 
 // play returns the pods that the scheduler evicts, and how many of the new ones it binds.
 func (c *preemptionCase) play(t *testing.T) (victims []string, placed int) {
-	cp := controllertest.New(t)
+	cp := newControlPlane(t)
 	c.populate(cp)
 	stop := func() {}
 	restart := func() {

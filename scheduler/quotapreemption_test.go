@@ -288,7 +288,7 @@ func (f interruption) Hold(*scheduler.Unit, scheduler.Resources) *scheduler.Verd
 func TestQuotaPreemptionCountsAUnitThatLeavesDuringTheAttempt(t *testing.T) {
 	for call := range 3 {
 		synctest.Test(t, func(t *testing.T) {
-			cp := controllertest.New(t) // no kubelet confirms that a pod has stopped
+			cp := newControlPlane(t) // no kubelet confirms that a pod has stopped
 			pods, calls := client.For(cp.Client, kind.Pod), 0
 			leave := interruption(func() {
 				if calls++; calls == call+1 {
@@ -316,7 +316,7 @@ func TestQuotaPreemptionCountsAUnitThatLeavesDuringTheAttempt(t *testing.T) {
 
 func TestQuotaPreemptionDoesNotWaitForAnUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t) // no kubelet confirms that a pod has stopped
+		cp := newControlPlane(t) // no kubelet confirms that a pod has stopped
 		run(t, cp, cp.Client, scheduler.Config{}, twoCPUs.WithPreemption())
 		for i, name := range []string{"lost", "sound"} {
 			addNode(cp, name, "8")
@@ -351,7 +351,7 @@ func (c slowDeletes) Do(ctx context.Context, req *client.Request) (*client.Respo
 // A pod gets the condition DisruptionTarget before it is deleted.
 func TestQuotaPreemptionCountsAPodThatIsMarkedButNotDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		quota := plugins.Quota{"default": {corev1.ResourceCPU: resource.MustParse("4")}}
 		run(t, cp, slowDeletes{cp.Client}, scheduler.Config{}, quota.WithPreemption())
 		for i, name := range []string{"spared", "marked"} {

@@ -29,6 +29,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// newControlPlane serves gangs, and lets pods have priorities without classes.
+func newControlPlane(t *testing.T, opts ...controllertest.Option) *controllertest.ControlPlane {
+	return controllertest.New(t, append(opts, controllertest.ExtraFeatureGates(), controllertest.DisableAdmission("Priority"))...)
+}
+
 // addNode returns once a running scheduler knows the node. Nodes and pods have separate watches, so the next pod could otherwise arrive
 // first, and preempt another.
 func addNode(cp *controllertest.ControlPlane, name, cpu string) *corev1.Node {
@@ -71,7 +76,7 @@ func run(t *testing.T, cp *controllertest.ControlPlane, c client.Client, cfg sch
 
 func TestPodsAreBoundAndExplained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		s := run(t, cp, cp.Client, scheduler.Config{})
 		addNode(cp, "small", "1")
 		controllertest.Create(cp, kind.Pod, newPod("fits", "500m"))
@@ -103,7 +108,7 @@ func TestPodsAreBoundAndExplained(t *testing.T) {
 
 func TestRoomThatBecomesFreeIsUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		run(t, cp, cp.Client, scheduler.Config{})
 		addNode(cp, "n", "1")
 		controllertest.Create(cp, kind.Pod, newPod("first", "800m"))
@@ -118,7 +123,7 @@ func TestRoomThatBecomesFreeIsUsed(t *testing.T) {
 // TestRoomOfAResizedPodIsUsed makes a pod smaller. What it has counts until its node has taken it back.
 func TestRoomOfAResizedPodIsUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		run(t, cp, cp.Client, scheduler.Config{})
 		addNode(cp, "n", "1")
 		controllertest.Create(cp, kind.Pod, newPod("first", "800m"))
@@ -146,7 +151,7 @@ func TestRoomOfAResizedPodIsUsed(t *testing.T) {
 // TestNothingIsOvercommitted lets bindings fail and replies get lost while many pods compete for few nodes.
 func TestNothingIsOvercommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		faulty := cp.Faults.Wrap(cp.Client)
 		for i := range 4 {
 			addNode(cp, fmt.Sprintf("n%d", i), "1")
@@ -185,7 +190,7 @@ func (gate) Permit(context.Context, *scheduler.Cycle, *scheduler.Target) (*sched
 
 func TestPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		g := gate{make(chan string, 100), make(chan string, 100)}
 		s := run(t, cp, cp.Client, scheduler.Config{}, g)
 		addNode(cp, "n", "4")
@@ -203,7 +208,7 @@ func TestPermit(t *testing.T) {
 }
 
 func TestNewNamesWhatIsWrong(t *testing.T) {
-	cp := controllertest.New(t)
+	cp := newControlPlane(t)
 	for want, f := range map[string]func() error{
 		"given twice": func() error {
 			_, err := scheduler.New(cp.Client, append(plugins.Default(), plugins.Taints{}), scheduler.Config{})
@@ -266,7 +271,7 @@ func farm(t *testing.T, change func(*scheduler.Workload, kind.Type[*job]), more 
 			return err
 		})
 	change(&work, jobs)
-	cp = controllertest.New(t, controllertest.Kinds(racks.Kind(), jobs.Kind()))
+	cp = newControlPlane(t, controllertest.Kinds(racks.Kind(), jobs.Kind()))
 	run(t, cp, cp.Client, scheduler.Config{Workload: work}, more...)
 	for i, n := range []int64{2, 8} {
 		r := racks.New()
@@ -326,7 +331,7 @@ func TestKindsThatAreMissing(t *testing.T) {
 		func(*rack) *corev1.Node { return &corev1.Node{} }, func(context.Context, client.Client, *corev1.Pod, string) error { return nil })
 	for _, late := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			cp := controllertest.New(t, controllertest.Kinds(racks.Kind()))
+			cp := newControlPlane(t, controllertest.Kinds(racks.Kind()))
 			missing := controllertest.Fault{Verb: client.List, Kind: racks.Kind(), Err: apierrors.NewGenericServerResponse(404, "list", racks.Kind().GroupResource(), "", "not served", 0, true)}
 			if late {
 				missing.Count = 3
@@ -378,7 +383,7 @@ func TestOwnStagesSeeEveryChange(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				cp := controllertest.New(t)
+				cp := newControlPlane(t)
 				run(t, cp, cp.Client, scheduler.Config{}, test.fits)
 				addNode(cp, "n", "4")
 				controllertest.Create(cp, kind.Pod, newPod("p", "1"))
@@ -399,7 +404,7 @@ func TestOwnStagesSeeEveryChange(t *testing.T) {
 // TestProfiles has two ways to choose nodes, which see each other's pods.
 func TestProfiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		usual := plugins.Default()
 		run := func(cfg scheduler.Config) error {
 			s, err := scheduler.New(cp.Client, usual, cfg)
@@ -465,7 +470,7 @@ func (a asks) Filter(*scheduler.Cycle, *scheduler.Target) *scheduler.Verdict {
 // TestEqualPodsShareARefusal has nodes asked about for one of many pods that are alike, and all of them told why they wait.
 func TestEqualPodsShareARefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		for i := range 10 {
 			addNode(cp, fmt.Sprintf("n%d", i), "1")
 		}

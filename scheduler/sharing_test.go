@@ -231,7 +231,7 @@ type otherShare struct{ plugins.FairShare }
 func (otherShare) Name() string { return "Other" }
 
 func TestTwoRankersAreRejected(t *testing.T) {
-	_, err := scheduler.New(controllertest.New(t).Client, []scheduler.Plugin{plugins.FairShare{}, otherShare{}}, scheduler.Config{})
+	_, err := scheduler.New(newControlPlane(t).Client, []scheduler.Plugin{plugins.FairShare{}, otherShare{}}, scheduler.Config{})
 	require.ErrorContains(t, err, "FairShare and Other both order the queue")
 }
 

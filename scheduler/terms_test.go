@@ -20,7 +20,7 @@ import (
 // TestTermsSelectNamespacesByLabel keeps a pod away from those of its own tenant, whichever namespaces the tenant has now.
 func TestTermsSelectNamespacesByLabel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		run(t, cp, cp.Client, scheduler.Config{})
 		addNode(cp, "n1", "4")
 		addNode(cp, "n2", "4")
@@ -54,7 +54,7 @@ func TestTermsSelectNamespacesByLabel(t *testing.T) {
 
 // TestNoSelectorIsNoEmptyOne has a pod whose anti-affinity matches no pods, and one whose anti-affinity matches all.
 func TestNoSelectorIsNoEmptyOne(t *testing.T) {
-	s, err := scheduler.New(controllertest.New(t).Client, plugins.Default(), scheduler.Config{})
+	s, err := scheduler.New(newControlPlane(t).Client, plugins.Default(), scheduler.Config{})
 	require.NoError(t, err)
 	s.ReportNode(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Labels: map[string]string{corev1.LabelHostname: "n"}}, Status: corev1.NodeStatus{
 		Allocatable: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("10")},

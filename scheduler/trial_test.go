@@ -32,7 +32,7 @@ func howMany(s *scheduler.Scheduler, pod *corev1.Pod, more ...*corev1.Node) (n i
 
 func TestTrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		s := run(t, cp, cp.Client, scheduler.Config{})
 		addNode(cp, "a", "4")
 		b := addNode(cp, "b", "4")

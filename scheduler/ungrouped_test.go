@@ -13,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -58,7 +57,7 @@ func (e erratic) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 }
 
 func TestUngroupedPluginDecidesAsOnAllNodes(t *testing.T) {
-	cp := controllertest.New(t)
+	cp := newControlPlane(t)
 	var mixed, placed int
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 2))
@@ -115,7 +114,7 @@ func TestUngroupedPluginCostsOnlyItsOwnCalls(t *testing.T) {
 	var calls int
 	core, logs := observer.New(zap.WarnLevel)
 	both := []scheduler.Plugin{callCounter{&calls}, erratic{}}
-	s, err := scheduler.New(controllertest.New(t).Client, both, scheduler.Config{Logger: zap.New(core)})
+	s, err := scheduler.New(newControlPlane(t).Client, both, scheduler.Config{Logger: zap.New(core)})
 	require.NoError(t, err)
 	place := func(name string) {
 		calls = 0
@@ -146,7 +145,7 @@ func (inquisitive) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 }
 
 func TestUngroupedPluginThatAsksTheOthersGetsAWholeCycle(t *testing.T) {
-	s, err := scheduler.New(controllertest.New(t).Client, []scheduler.Plugin{callCounter{new(int)}, inquisitive{}}, scheduler.Config{})
+	s, err := scheduler.New(newControlPlane(t).Client, []scheduler.Plugin{callCounter{new(int)}, inquisitive{}}, scheduler.Config{})
 	require.NoError(t, err)
 	for i := range 40 {
 		s.ReportNode(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("n", i)}})

@@ -46,7 +46,7 @@ func inMixedPool(t *testing.T, test func(*testing.T, *mixedPool)) {
 		}
 		p.work = p.workload(p.tests)
 		p.work.More = []scheduler.Workload{p.workload(p.deploys)}
-		p.cp = controllertest.New(t, controllertest.Kinds(p.runners.Kind(), p.tests.Kind(), p.deploys.Kind()))
+		p.cp = newControlPlane(t, controllertest.Kinds(p.runners.Kind(), p.tests.Kind(), p.deploys.Kind()))
 		test(t, p)
 	})
 }

@@ -46,7 +46,7 @@ func TestBindingsRetryUnitsOfAnOpaqueFilterWithBackoff(t *testing.T) {
 // The older pod has the same shape, and does not fit because of the nomination.
 func TestParkedPodThatIsNominatedByAnotherComponentIsWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t)
+		cp := newControlPlane(t)
 		addNode(cp, "n", "1")
 		for i := range 3 {
 			create(cp, newPod(fmt.Sprint("p", i), "1"))

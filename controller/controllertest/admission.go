@@ -2,7 +2,8 @@ package controllertest
 
 import (
 	"context"
-	"testing"
+	"slices"
+	"strings"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
@@ -14,27 +15,32 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/policyquirk"
 )
 
-// ClusterAdmission runs the admission plugins of a keelson.Cluster, in the same order. Services get cluster IPs and node ports.
-// Pods get their ServiceAccount, priority, default tolerations and limits. Pod Security, admission policies and webhooks apply, and
-// so does a ResourceQuota once package resourcequota or the test has written its status. The system PriorityClasses exist.
-//
-// As in a cluster without controllers, new Nodes are not tainted, volumes get no protection finalizer, and pods get no token
-// volume. There are no checks of permissions, because every client of the test is an administrator. A webhook is called over
-// TCP, so it cannot be used in a testing/synctest bubble.
-func ClusterAdmission() Option {
-	return func(c *config) { c.cluster = clusterPlugins }
+// DisableAdmission turns off built-in admission plugins by name, such as Priority or ClusterIPs, as kube-apiserver's flag
+// --disable-admission-plugins does. The test can then create objects that a cluster would reject or change.
+func DisableAdmission(names ...string) Option {
+	return func(c *config) { c.disabled = append(c.disabled, names...) }
 }
 
-func clusterPlugins(t testing.TB, self client.Client) []admission.Plugin {
+// builtinPlugins returns the built-in admission plugins that the test has not disabled.
+func (cp *ControlPlane) builtinPlugins(self client.Client) []admission.Plugin {
 	hooks := hook.New(hook.Config{Resolve: func(ctx context.Context, namespace, name string, port int32) (string, error) {
 		return nodeproxy.ServiceAddress(ctx, self, namespace, name, port)
 	}})
-	t.Cleanup(hooks.Close)
-	plugins := kubernetes.Admission{
-		ServiceCIDR: kubernetes.DefaultServiceCIDR(), Hooks: hooks, ServiceAccounts: true, LimitRanges: true, Quotas: true,
-	}.Plugins(self)
-	for i, p := range plugins {
-		plugins[i] = policyquirk.Enable(p)
+	cp.t.Cleanup(hooks.Close)
+	all := kubernetes.Admission{ServiceCIDR: kubernetes.DefaultServiceCIDR(), Hooks: hooks, LimitRanges: true, Quotas: true}.Plugins(self)
+
+	var names []string
+	var plugins []admission.Plugin
+	for _, p := range all {
+		names = append(names, p.Name)
+		if !slices.Contains(cp.cfg.disabled, p.Name) {
+			plugins = append(plugins, policyquirk.Enable(p))
+		}
+	}
+	for _, name := range cp.cfg.disabled {
+		if !slices.Contains(names, name) {
+			cp.t.Errorf("controllertest: DisableAdmission: there is no plugin %q: want one of %s", name, strings.Join(names, ", "))
+		}
 	}
 	return plugins
 }

@@ -52,18 +52,19 @@ metadata: {name: web}
 spec: {type: NodePort, ports: [{port: 80}]}
 `
 
-func TestClusterAdmission(t *testing.T) {
+func TestAdmission(t *testing.T) {
 	for _, enabled := range []bool{false, true} {
 		t.Run(fmt.Sprint(enabled), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testClusterAdmission(t, enabled) })
+			synctest.Test(t, func(t *testing.T) { testAdmission(t, enabled) })
 		})
 	}
 }
 
-func testClusterAdmission(t *testing.T, enabled bool) {
+func testAdmission(t *testing.T, enabled bool) {
 	var options []controllertest.Option
-	if enabled {
-		options = append(options, controllertest.ClusterAdmission())
+	if !enabled {
+		names := []string{"PodSecurity", "ResourceQuota", "Priority", "AdmissionPolicies", "LimitRanger", "ClusterIPs", "NodePorts"}
+		options = append(options, controllertest.DisableAdmission(names...))
 	}
 	cp := controllertest.New(t, options...)
 	require.NoError(t, resourcequota.New(cp.Manager, resourcequota.Config{Kinds: cp.Kinds, Server: cp.Server}))
@@ -82,7 +83,6 @@ func testClusterAdmission(t *testing.T, enabled bool) {
 	}{
 		{"strict", corev1.PodSpec{}, "violates PodSecurity"},
 		{"full", corev1.PodSpec{}, "exceeded quota"},
-		{"default", corev1.PodSpec{ServiceAccountName: "missing"}, `"missing" not found`},
 		{"default", corev1.PodSpec{PriorityClassName: "missing"}, "PriorityClass"},
 		{"default", corev1.PodSpec{Hostname: "a"}, "no hostname please"},
 	} {
@@ -92,10 +92,9 @@ func testClusterAdmission(t *testing.T, enabled bool) {
 			require.NoError(t, err)
 		}
 	}
-	pod, err := create("default", corev1.PodSpec{PriorityClassName: "system-node-critical"})
-	require.NoError(t, err)
+	pod, err := create("default", corev1.PodSpec{PriorityClassName: "system-node-critical", ServiceAccountName: "missing"})
+	require.NoError(t, err, "envtest disables the plugin ServiceAccount")
 	service := controllertest.Get(cp, kind.Service, "default", "web")
-	require.Equal(t, enabled, pod.Spec.ServiceAccountName == "default")
 	require.Equal(t, enabled, pod.Spec.Priority != nil && *pod.Spec.Priority > 2e9)
 	require.Equal(t, enabled, pod.Spec.Containers[0].Resources.Limits.Cpu().MilliValue() == 200)
 	require.Equal(t, enabled, service.Spec.ClusterIP != "")

@@ -33,6 +33,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/tempdirs"
 	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
+	"github.com/keelson-dev/keelson/internal/kubernetes/ownkinds"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -75,14 +76,14 @@ type config struct {
 	election  *controller.LeaderElection
 	remote    *time.Duration
 
-	defaultGates bool
-	cluster      func(testing.TB, client.Client) []admission.Plugin // of ClusterAdmission; nil: not set
+	extraGates bool
+	disabled   []string // the names of admission plugins
 }
 
 // Option adjusts a control plane.
 type Option func(*config)
 
-// Kinds adds the test's own kinds to the built-in ones.
+// Kinds adds the test's own kinds to the built-in ones, and applies their struct tags.
 func Kinds(kinds ...*kind.Kind) Option {
 	return func(c *config) { c.kinds = append(c.kinds, kinds...) }
 }
@@ -105,13 +106,20 @@ func Elected(e controller.LeaderElection) Option {
 	return func(c *config) { c.election = &e }
 }
 
-// DefaultFeatureGates turns off what Keelson serves beyond the default feature gates of Kubernetes: PodGroups and Workloads do not
-// exist, and a pod's schedulingGroup and the alpha fields of DRA are dropped. Without this option, the first use of each is
-// noted in the test's log. Use it for a controller that runs on other clusters than Keelson's.
-func DefaultFeatureGates() Option { return func(c *config) { c.defaultGates = true } }
+// ExtraFeatureGates turns on what Keelson serves beyond the default feature gates of Kubernetes: PodGroups, Workloads, a pod's
+// schedulingGroup and the alpha fields of DRA. Without it those kinds do not exist and those fields are dropped, as in Kubernetes.
+func ExtraFeatureGates() Option { return func(c *config) { c.extraGates = true } }
 
 // New starts a control plane for t and ends it with t. The namespaces default and kube-system exist; in others nothing can be created
-// before they are. The manager does not run before Start. No other built-in admission plugin runs without [ClusterAdmission].
+// before they are. The manager does not run before Start.
+//
+// The admission plugins of a cluster run, except ServiceAccount, as in envtest. Services get cluster IPs and node ports, and pods get
+// their priority, default tolerations and limits. Pod Security, admission policies and webhooks apply, and so does a ResourceQuota once
+// package resourcequota or the test has written its status. The system PriorityClasses exist.
+//
+// As in a keelson.Cluster without controllers, new Nodes are not tainted, and volumes get no protection finalizer. There are no checks of
+// permissions, because every client of the test is an administrator. A webhook is called over TCP, so it cannot be used in a
+// testing/synctest bubble.
 func New(t testing.TB, opts ...Option) *ControlPlane {
 	t.Helper()
 	cfg := config{timeout: time.Minute, logger: zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel))}
@@ -147,12 +155,14 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 		}
 	})
 	builtins := builtin.Kinds()
-	if cfg.defaultGates {
+	if !cfg.extraGates {
 		builtins = gated.Defaults(slices.DeleteFunc(builtins, func(k *kind.Kind) bool { return gated.Unserved(k.GroupVersionResource()) }))
-	} else if run == nil {
-		cfg.admission = append(cfg.admission, gated.Notices(func(text string) { t.Logf("controllertest: %s; see DefaultFeatureGates", text) }))
 	}
-	own, err := kind.NewSet(append(append(builtins, crd.Type().Kind()), cfg.kinds...)...)
+	tagged, err := ownkinds.Tagged(cfg.kinds)
+	if err != nil {
+		t.Fatalf("controllertest: %v", err)
+	}
+	own, err := kind.NewSet(append(append(builtins, crd.Type().Kind()), tagged...)...)
 	if err != nil {
 		t.Fatalf("controllertest: %v", err)
 	}
@@ -162,10 +172,7 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 		Definitions: &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: kinds.Of, Same: kinds.Same},
 		AdmissionFrom: func(self client.Client) []admission.Plugin {
 			own := append([]admission.Plugin{cp.broken.Detector(test.Name).Plugin(), {Name: "Idle", Validate: cp.count}}, cfg.admission...)
-			if cfg.cluster == nil {
-				return append([]admission.Plugin{admission.NamespaceLifecycle(self)}, own...)
-			}
-			return admissionchain.New(cfg.cluster(t, self), own)
+			return admissionchain.New(cp.builtinPlugins(self), own)
 		},
 		Nodes:            &nodeproxy.Config{Dial: cp.dialNode, Logger: cfg.logger},
 		Logger:           cfg.logger,
@@ -196,9 +203,7 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 			t.Fatalf("controllertest: create namespace %s: %v", name, err)
 		}
 	}
-	if cfg.cluster != nil {
-		cp.createPriorityClasses(within)
-	}
+	cp.createPriorityClasses(within)
 	if cfg.remote != nil {
 		cp.Faults.SetLag(*cfg.remote)
 	}

@@ -3,7 +3,6 @@ package controllertest_test
 import (
 	"fmt"
 	"net/http"
-	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -24,32 +23,20 @@ const gatedObjects = `
   driver: a.example.com, allNodes: true, pool: {name: a, resourceSliceCount: 1}, skipNodeOperations: ["*"], devices: [{name: a}]}}
 `
 
-// gateNotices collects what a test logs about feature gates.
-type gateNotices struct {
-	testing.TB
-	lines []string
-}
-
-func (n *gateNotices) Logf(format string, args ...any) {
-	if line := fmt.Sprintf(format, args...); strings.Contains(line, "needs the feature gate") {
-		n.lines = append(n.lines, line)
-	}
-}
-
 func TestDefaultFeatureGates(t *testing.T) {
 	// Each kit returns a client, the kinds, and whether PodGroups are served.
 	kits := map[string]func(t testing.TB, defaults bool) (client.Client, *kind.Set, bool){
 		"controllertest": func(t testing.TB, defaults bool) (client.Client, *kind.Set, bool) {
 			var options []controllertest.Option
-			if defaults {
-				options = append(options, controllertest.DefaultFeatureGates())
+			if !defaults {
+				options = append(options, controllertest.ExtraFeatureGates())
 			}
 			cp := controllertest.New(t, options...)
 			_, served := cp.Kinds.Find(kind.PodGroup.Kind())
 			return cp.Client, cp.Kinds, served
 		},
 		"managertest": func(t testing.TB, defaults bool) (client.Client, *kind.Set, bool) {
-			cp := managertest.New(t, managertest.Config{DefaultFeatureGates: defaults})
+			cp := managertest.New(t, managertest.Config{ExtraFeatureGates: !defaults})
 			c, err := rest.HTTPClientFor(cp.Test)
 			require.NoError(t, err)
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, cp.Test.Host+"/apis/scheduling.k8s.io/v1beta1/podgroups", nil)
@@ -64,8 +51,7 @@ func TestDefaultFeatureGates(t *testing.T) {
 		for _, defaults := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/", defaults), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					log := &gateNotices{TB: t}
-					c, kinds, served := start(log, defaults)
+					c, kinds, served := start(t, defaults)
 					for range 2 {
 						_, err := client.Apply(t.Context(), c, kinds, []byte(gatedObjects))
 						require.NoError(t, err)
@@ -77,13 +63,6 @@ func TestDefaultFeatureGates(t *testing.T) {
 					require.Equal(t, !defaults, served)
 					require.Equal(t, defaults, job.Spec.Template.Spec.SchedulingGroup == nil)
 					require.Equal(t, defaults, slice.Spec.SkipNodeOperations == nil)
-					if defaults {
-						require.Empty(t, log.lines)
-						return
-					}
-					require.Len(t, log.lines, 2)
-					require.Contains(t, log.lines[0], `Job "a" needs the feature gate GenericWorkload`)
-					require.Contains(t, log.lines[1], `ResourceSlice "a" needs the feature gate DRAOptionalNodeOperations`)
 				})
 			})
 		}

@@ -47,9 +47,9 @@ type Config struct {
 	// DialWebhook fields.
 	Cluster keelson.Config
 
-	// DefaultFeatureGates disables the features that Keelson serves beyond the default feature gates of Kubernetes, as
-	// [controllertest.DefaultFeatureGates] does. If it is false, the first use of each such feature is noted in the test's log.
-	DefaultFeatureGates bool
+	// ExtraFeatureGates enables the features that Keelson serves beyond the default feature gates of Kubernetes, as
+	// [controllertest.ExtraFeatureGates] does.
+	ExtraFeatureGates bool
 
 	// SimulatePods makes every pod run and become ready on one simulated node, whatever it requires. Init containers and Jobs succeed,
 	// claims are bound without a PersistentVolume, and load balancers get an address. The scheduler does not run, and neither do the
@@ -148,10 +148,8 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 			adjust(c)
 		}
 	}
-	if cfg.DefaultFeatureGates {
+	if !cfg.ExtraFeatureGates {
 		cfg.Cluster.APIServer = withDefaultGates(cfg.Cluster.APIServer)
-	} else if cp.exploration == nil {
-		cfg.Cluster.Admission = append(cfg.Cluster.Admission, gated.Notices(func(text string) { t.Logf("managertest: %s; see Config.DefaultFeatureGates", text) }))
 	}
 	if cfg.Cluster.Logger == nil {
 		cfg.Cluster.Logger = zaptest.NewLogger(t, zaptest.Level(zap.ErrorLevel))

@@ -211,7 +211,7 @@ func (s *Suite) Attach(testEnv any) (err error) {
 
 // config returns a cluster with the settings that envtest gives kube-apiserver.
 func (s *Suite) config() Config {
-	cfg := Config{DefaultFeatureGates: true, SimulatePods: s.Controllers, Crashing: s.Crashing, NeverReady: s.NeverReady, RBAC: s.RBAC}
+	cfg := Config{SimulatePods: s.Controllers, Crashing: s.Crashing, NeverReady: s.NeverReady, RBAC: s.RBAC}
 	cfg.Cluster.ServiceRange = netip.MustParsePrefix("10.0.0.0/24")
 	if !s.RealTime {
 		cfg.Cluster.WrapClient = withDistinctEvents

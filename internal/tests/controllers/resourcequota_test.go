@@ -1,7 +1,6 @@
 package controllers_test
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,7 +15,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -30,14 +28,7 @@ func startQuota(t *testing.T) *controllertest.ControlPlane {
 
 // startQuotaWith starts a controller that knows these kinds from the start, and learns the others from the server.
 func startQuotaWith(t *testing.T, known []*kind.Kind, options ...controllertest.Option) *controllertest.ControlPlane {
-	var cp *controllertest.ControlPlane
-	charge := admission.Plugin{Name: "ResourceQuota", Validate: func(ctx context.Context, r *admission.Request) error {
-		if !r.Kind.Namespaced {
-			return nil
-		}
-		return builtin.Quotas(cp.Client).Validate(ctx, r)
-	}}
-	cp = controllertest.New(t, append(options, controllertest.Timeout(24*time.Hour), controllertest.Admission(charge))...)
+	cp := controllertest.New(t, append(options, controllertest.Timeout(24*time.Hour))...)
 	kinds, err := kind.NewSet(known...)
 	require.NoError(t, err)
 	require.NoError(t, resourcequota.New(cp.Manager, resourcequota.Config{Kinds: kinds, Server: cp.Server}))

@@ -41,7 +41,8 @@ func TestServiceRangeOnlyLoopbackExtendsLoopback(t *testing.T) {
 func TestServiceRanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cp *controllertest.ControlPlane
-		cp = controllertest.New(t, controllertest.Timeout(time.Hour), controllertest.Admission(admission.Plugin{
+		replaced := controllertest.DisableAdmission("ClusterIPs")
+		cp = controllertest.New(t, controllertest.Timeout(time.Hour), replaced, controllertest.Admission(admission.Plugin{
 			Name: "ClusterIPs", Mutate: func(ctx context.Context, r *admission.Request) error {
 				if !r.Kind.Is(kind.Service.Kind()) {
 					return nil // New creates namespaces

@@ -66,7 +66,7 @@ type rules []rule
 
 func rulesFor(k *kind.Kind, all []rule) (rs rules) {
 	for _, r := range all {
-		if r.walk = newWalker(k.GoType(), r.of, map[reflect.Type]bool{}); r.walk != nil {
+		if r.walk = walkerOf(k.GoType(), r.of); r.walk != nil {
 			rs = append(rs, r)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"reflect"
 	"strings"
+	"sync"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
@@ -13,6 +14,18 @@ type visit func(ptr any, at *field.Path)
 
 // walker calls a visit for each struct of one type within v, which must be addressable.
 type walker func(v reflect.Value, at *field.Path, f visit)
+
+// walkers caches the results of walkerOf, because each run of a search starts a control plane.
+var walkers sync.Map // a walker by [2]reflect.Type
+
+func walkerOf(t, target reflect.Type) walker {
+	key := [2]reflect.Type{t, target}
+	w, ok := walkers.Load(key)
+	if !ok {
+		w, _ = walkers.LoadOrStore(key, newWalker(t, target, map[reflect.Type]bool{}))
+	}
+	return w.(walker)
+}
 
 // newWalker returns the walker over values of type t that finds the structs of type target, or nil if t holds none.
 // Within a recursive type, only the outermost level is searched.
