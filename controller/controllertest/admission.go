@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/hook"
@@ -45,10 +46,13 @@ func (cp *ControlPlane) builtinPlugins(self client.Client) []admission.Plugin {
 	return plugins
 }
 
+// setupUser creates the objects that every cluster has. A Transcript omits its writes.
+func setupUser() authn.User { return authn.System("controllertest") }
+
 func (cp *ControlPlane) createPriorityClasses(ctx context.Context) {
 	cp.t.Helper()
 	for _, class := range builtin.SystemPriorityClasses() {
-		if _, err := client.For(cp.Client, kind.PriorityClass).Create(ctx, class); err != nil {
+		if _, err := client.For(cp.Server.Client(setupUser()), kind.PriorityClass).Create(ctx, class); err != nil {
 			cp.t.Fatalf("controllertest: create PriorityClass %s: %v", class.Name, err)
 		}
 	}

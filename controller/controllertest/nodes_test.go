@@ -116,7 +116,7 @@ func TestNodesOfLargeSimulations(t *testing.T) {
 			Brief: true, NoLeases: true,
 			Pull: func(*corev1.Pod, string) (time.Duration, error) { return 7 * time.Second, nil },
 		})
-		cp := controllertest.New(t, controllertest.Admission(controllertest.NoEvents()))
+		cp := controllertest.New(t, controllertest.Admission(controllertest.NoEvents()), controllertest.DisableAdmission("DefaultTolerations"))
 		require.NoError(t, nodes.Add(cp.Manager))
 		require.NoError(t, nodelifecycle.New(cp.Manager, nodelifecycle.Config{Signs: nodes}))
 		cp.Start()

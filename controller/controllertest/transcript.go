@@ -87,7 +87,7 @@ func (t *Transcript) Clear() {
 // keelson.Config.Admission.
 func (t *Transcript) Plugin() admission.Plugin {
 	return admission.Plugin{Name: "transcript", Validate: func(_ context.Context, r *admission.Request) error {
-		isWrite := !r.DryRun && r.Verb != admission.Connect
+		isWrite := !r.DryRun && r.Verb != admission.Connect && r.User.Name != setupUser().Name
 		if isWrite && r.Kind.Name != "Event" && r.Kind.Name != "Lease" {
 			t.add(r)
 		}

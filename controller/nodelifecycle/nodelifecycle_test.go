@@ -48,7 +48,7 @@ spec:
 `
 
 func start(t *testing.T, cfg nodelifecycle.Config) *controllertest.ControlPlane {
-	cp := controllertest.New(t, controllertest.Timeout(24*time.Hour))
+	cp := controllertest.New(t, controllertest.Timeout(24*time.Hour), controllertest.DisableAdmission("DefaultTolerations"))
 	require.NoError(t, nodelifecycle.New(cp.Manager, cfg))
 	keepWell(t, cp, "other") // from the start on: otherwise it may look as if none were ready, and all is put off
 	cp.Start()

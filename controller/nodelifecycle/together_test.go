@@ -31,7 +31,7 @@ func TestManySilent(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%d of 10 in %d zones", tt.silent, tt.zones), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				cp := controllertest.New(t, controllertest.Timeout(24*time.Hour))
+				cp := controllertest.New(t, controllertest.Timeout(24*time.Hour), controllertest.DisableAdmission("DefaultTolerations"))
 				require.NoError(t, nodelifecycle.New(cp.Manager, nodelifecycle.Config{}))
 				cp.Start()
 				for i := range 10 {
@@ -67,7 +67,7 @@ func TestManySilent(t *testing.T) {
 // A node that is excluded from the count does not hide that all others are cut off.
 func TestExcludedNodesAreNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t, controllertest.Timeout(24*time.Hour))
+		cp := controllertest.New(t, controllertest.Timeout(24*time.Hour), controllertest.DisableAdmission("DefaultTolerations"))
 		require.NoError(t, nodelifecycle.New(cp.Manager, nodelifecycle.Config{}))
 		cp.Start()
 		cp.Apply(`{apiVersion: v1, kind: Node, metadata: {name: local, labels: {node.kubernetes.io/exclude-disruption: ""}}}`)
