@@ -46,7 +46,7 @@ func TestRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		require.NoError(t, err)
-		cp := controllertest.New(t)
+		cp := controllertest.New(t, controllertest.DisableAdmission("CertificateRequester"))
 		require.NoError(t, certificate.New(cp.Manager, certificate.Config{
 			Reserved:  []string{"front"},
 			Authority: authority{&x509.Certificate{Subject: pkix.Name{CommonName: "ca"}}, key},

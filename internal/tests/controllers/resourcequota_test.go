@@ -28,7 +28,7 @@ func startQuota(t *testing.T) *controllertest.ControlPlane {
 
 // startQuotaWith starts a controller that knows these kinds from the start, and learns the others from the server.
 func startQuotaWith(t *testing.T, known []*kind.Kind, options ...controllertest.Option) *controllertest.ControlPlane {
-	cp := controllertest.New(t, append(options, controllertest.Timeout(24*time.Hour))...)
+	cp := controllertest.New(t, append(options, controllertest.Timeout(24*time.Hour), controllertest.ExtraFeatureGates())...)
 	kinds, err := kind.NewSet(known...)
 	require.NoError(t, err)
 	require.NoError(t, resourcequota.New(cp.Manager, resourcequota.Config{Kinds: kinds, Server: cp.Server}))
