@@ -66,6 +66,7 @@ type Agent struct {
 	cache     machineCache
 	devices   *deviceUsers
 	data      *dataStore
+	results   *results
 	sizes     *dataSizes
 	ports     *machinePorts
 }
@@ -215,7 +216,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if len(a.supervisors) > 0 {
 		g.Go("data", a.data.run)
 		g.Go("sizes", a.sizes.run)
-		g.Go("restores", arbiter{&a.link, a.workers, a.cfg.Logger}.run)
+		g.Go("restores", arbiter{link: &a.link, workers: a.workers, results: a.results, log: a.cfg.Logger}.run)
 	}
 	heartbeats := rungroup.New(g.Context())
 	heartbeats.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)

@@ -15,14 +15,19 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// arbiterInterval is how often the control plane is asked again.
-const arbiterInterval = time.Second
+// How often the control plane is asked again.
+const (
+	arbiterInterval   = time.Second
+	undecidedInterval = 5 * time.Second        // while everything waits for an operator
+	minWaitInterval   = 100 * time.Millisecond // while many starts wait, and further ones begin to
+)
 
 // arbiter asks the control plane about held runs, starts that wait at a restoreGate, and forgotten claims, and carries out its decisions.
 // All of them go into one request, since they compete for the machine.
 type arbiter struct {
 	link    *link
 	workers iter.Seq[*worker]
+	results *results
 	log     *zap.Logger
 }
 
@@ -46,7 +51,13 @@ func (r arbiter) run(ctx context.Context) error {
 		case <-again:
 		}
 		agentapi.WaitWhileFrozen(ctx)
-		cluster, q := r.link.restored.Load(), r.collect()
+		cluster := r.link.restored.Load()
+		if err := r.results.report(ctx, cluster); err != nil { // first, or a job that has ended could be allowed to start
+			failures.Report("report the results of units after a restore", err)
+			again = time.After(arbiterInterval)
+			continue
+		}
+		q := r.collect()
 		if again = nil; len(q.Held)+len(q.Waiting)+len(q.Claimed) == 0 && reportedTo == cluster {
 			continue
 		}
@@ -57,6 +68,12 @@ func (r arbiter) run(ctx context.Context) error {
 		}
 		q.carryOut(response)
 		again = time.After(arbiterInterval)
+		if response.Undecided {
+			again = time.After(undecidedInterval)
+		}
+		if cluster != 0 && len(q.Waiting) > 1 {
+			rungroup.Sleep(ctx, minWaitInterval)
+		}
 	}
 }
 
@@ -73,17 +90,18 @@ func (r arbiter) collect() *inquiry {
 		if w.wanted.Err() == nil && w.tenancy.forgotten(w.unit()) {
 			q.Claimed = append(q.Claimed, w.id)
 		}
-		switch h, asked := w.held.Load(), w.gate.question.Load(); {
-		case h != nil:
+		if h := w.held.Load(); h != nil {
 			q.addHeld(w, h)
-		case w.gate.admitted.Load():
-			q.Admitted = append(q.Admitted, w.id)
-		case asked != nil && !asked.granted:
+			continue
+		}
+		asked := w.question.Load()
+		if asked != nil && !asked.granted {
 			q.questions[w.id] = asked
-			q.Waiting = append(q.Waiting, agentapi.WaitingStart{
-				Binding: w.id, Prepares: asked.prepares, Revived: w.gate.revived, Waited: time.Since(asked.since),
-			})
-		case asked != nil && !asked.prepares: // it has yet to act on its verdict
+			asked.Waited = time.Since(asked.since)
+			q.Waiting = append(q.Waiting, asked.WaitingStart)
+		}
+		mayRun := asked != nil && asked.granted && !asked.Prepares // it has yet to act on its verdict
+		if mayRun || w.gate.admitted.Load() {
 			q.Admitted = append(q.Admitted, w.id)
 		}
 	}
@@ -110,17 +128,25 @@ func (q *inquiry) addHeld(w *worker, h *hold) {
 }
 
 // ask returns an empty response with an error, so that nothing changes while the control plane is unreachable.
-func (r arbiter) ask(ctx context.Context, q *inquiry) (response agentapi.RunsResponse, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
-	body, _ := json.Marshal(q.RunsRequest) // cannot fail
-	result, err := r.link.client().Do(ctx, &client.Request{
-		Verb: client.Create, Kind: r.link.kind, Name: r.link.id.Name, Subresource: agentapi.RunsSubresource, Call: &kind.Call{Body: body},
-	})
-	if err != nil && !unreachable(err) && !apierrors.IsUnauthorized(err) {
+func (r arbiter) ask(ctx context.Context, q *inquiry) (agentapi.RunsResponse, error) {
+	response, err := r.link.askAboutRuns(ctx, q.RunsRequest)
+	if denied(err) {
 		r.log.Debug("the control plane keeps no runs that lack a binding", zap.Error(err))
 		return q.withoutHolding(), nil
 	}
+	return response, err
+}
+
+// denied reports whether the control plane would also reject a repetition of a request.
+func denied(err error) bool { return err != nil && !unreachable(err) && !apierrors.IsUnauthorized(err) }
+
+func (l *link) askAboutRuns(ctx context.Context, request agentapi.RunsRequest) (response agentapi.RunsResponse, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	body, _ := json.Marshal(request) // cannot fail
+	result, err := l.client().Do(ctx, &client.Request{
+		Verb: client.Create, Kind: l.kind, Name: l.id.Name, Subresource: agentapi.RunsSubresource, Call: &kind.Call{Body: body},
+	})
 	if err != nil {
 		return response, err
 	}

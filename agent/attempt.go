@@ -77,6 +77,7 @@ type taskEnv struct {
 	output  *unitlog.Log
 	inputs  *inputs.Reader
 	data    *unitData
+	writer  *dataWriter
 	ports   *unitPorts
 	tokens  *unitTokens
 	leases  *cacheLeases

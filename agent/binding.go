@@ -250,7 +250,7 @@ func (b *binding) retry(ctx context.Context, again func(error) bool, request fun
 		one, cancel := context.WithTimeout(ctx, writeTimeout)
 		err := request(one)
 		cancel()
-		if errors.Is(err, errVanished) || (apierrors.IsForbidden(err) && b.isUnbound(ctx)) {
+		if errors.Is(err, errVanished) || (isPlainDenial(err) && b.isUnbound(ctx)) {
 			if err = b.awaitBinding(ctx); err != nil {
 				return err
 			}
@@ -278,6 +278,9 @@ func (b *binding) isUnbound(ctx context.Context) bool {
 	page, err := unitsOf(b).List(b.allowPlaceholders(ctx), client.InNamespace(b.key.Namespace), client.Fields(selector))
 	return err == nil && (len(page.Items) == 0 || b.bindingOf(page.Items[0]) != b.id)
 }
+
+// isPlainDenial reports whether a request was denied without a sign that the control plane has its binding.
+func isPlainDenial(err error) bool { return apierrors.IsForbidden(err) && !heldBack(err) }
 
 func always(error) bool { return true }
 

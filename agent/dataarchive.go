@@ -78,13 +78,13 @@ func (d *dataStore) serveArchive(w http.ResponseWriter, r *http.Request) {
 	case request.TakeRestored != "":
 		result, err = d.takeRestored(ctx, request.TakeRestored)
 	case request.Check:
-		result.Bytes, err = d.checkArchive(ctx, &request)
+		result, err = d.checkArchive(ctx, &request)
 	case request.Import == nil:
 		err = d.export(ctx, s, &request)
 	case request.Part != nil:
-		result, err = d.importMoved(ctx, s, agentapi.DataDirectory{Owner: *request.Import, Generation: request.Part.To})
+		result, err = d.importMoved(ctx, s, agentapi.DataDirectory{Owner: *request.Import, Generation: request.Part.To}, request.Writer)
 	default:
-		result, err = d.importArchive(ctx, s.input, unownedLike(*request.Import))
+		result, err = d.importArchive(ctx, s.input, unownedLike(*request.Import), nil)
 	}
 	_ = input.Close()
 	log := d.agent.cfg.Logger.With(zap.String("user", CallOf(r).User.Username), zap.Any("request", request))
@@ -151,22 +151,24 @@ func (s *archiveStream) noteFiles(entries int64, last bool) {
 
 var errDataHeld = errors.New("the directory is being exported, moved or removed: try again when that has ended")
 
-// checkArchive returns agentapi.ArchiveResult.Bytes, and the errors in a request that can be detected before its unit stops.
-func (d *dataStore) checkArchive(ctx context.Context, request *agentapi.ArchiveRequest) (bytes int64, _ error) {
+// checkArchive describes the source of an export, and returns the errors in a request that can be detected before its unit stops.
+func (d *dataStore) checkArchive(ctx context.Context, request *agentapi.ArchiveRequest) (result agentapi.ArchiveResult, _ error) {
 	if request.Import != nil {
-		return 0, d.checkImport(agentapi.DataDirectory{Owner: *request.Import, Generation: 1}, max(request.Bytes, 0))
+		return result, d.checkImport(agentapi.DataDirectory{Owner: *request.Import, Generation: 1}, max(request.Bytes, 0))
 	}
 	if slices.ContainsFunc(request.Export, func(name string) bool { return d.holdOn(name) != nil }) {
-		return 0, errDataHeld
+		return result, errDataHeld
 	}
 	dir, _, err := d.findSource(request)
 	if err != nil {
-		return 0, err
+		return result, err
 	}
 	if d.mayHaveLeftovers(dir) {
-		return 0, errLeftovers
+		return result, errLeftovers
 	}
-	return *cmp.Or(d.agent.sizes.current(ctx)[dir.Name()].size.Bytes, new(int64)), nil
+	result.Bytes = *cmp.Or(d.agent.sizes.current(ctx)[dir.Name()].size.Bytes, new(int64))
+	stateDir{path: d.root, log: d.agent.cfg.Logger}.sub(dir.Name()).Load(dataWriterFile, &result.Writer)
+	return result, nil
 }
 
 func (d *dataStore) export(ctx context.Context, s *archiveStream, request *agentapi.ArchiveRequest) error {

@@ -28,8 +28,9 @@ const (
 	dataNewFile   = "new"        // exists until the unit has been ready; a full disk does not prevent its removal
 	dataFilesDir  = "files"      // Task.DataDir
 
-	dataClaimedFile = "claimed"   // a claimed unit of a perAgent set has used it
-	dataHeirFile    = "heir.json" // replaces dataOwnerFile once the directory has its name
+	dataClaimedFile = "claimed"     // a claimed unit of a perAgent set has used it
+	dataHeirFile    = "heir.json"   // replaces dataOwnerFile once the directory has its name
+	dataWriterFile  = "writer.json" // the agentapi.DataWriter
 
 	dataImportedFile = "imported" // so that it is not removed for being empty
 	dataOfferedFile  = "offered"  // see agentapi.DataRequest.Offered
@@ -164,9 +165,12 @@ func (d *unitData) create() error {
 
 func (d *unitData) reportOpen(request agentapi.DataRequest) (response agentapi.DataResponse, err error) {
 	request.Open = &d.directory
-	err = d.retry(d.wanted, always, func(ctx context.Context) (err error) {
+	again := func(err error) bool {
+		d.awaitRestore(err, nil)
+		return true
+	}
+	err = d.retry(d.wanted, again, func(ctx context.Context) (err error) {
 		response, err = d.store.call(ctx, request)
-		d.reportDenial(err, nil)
 		return err
 	})
 	if err != nil && !final(err) { // it was canceled

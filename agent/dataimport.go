@@ -47,7 +47,8 @@ func (d *dataStore) checkKind(dir agentapi.DataDirectory) error {
 }
 
 // importMoved creates the directory on the target of a move.
-func (d *dataStore) importMoved(ctx context.Context, s *archiveStream, dir agentapi.DataDirectory) (agentapi.ArchiveResult, error) {
+func (d *dataStore) importMoved(ctx context.Context, s *archiveStream, dir agentapi.DataDirectory, writer *agentapi.DataWriter,
+) (agentapi.ArchiveResult, error) {
 	h := d.hold(dir.Name())
 	if h == nil {
 		return agentapi.ArchiveResult{}, errDataHeld
@@ -59,16 +60,17 @@ func (d *dataStore) importMoved(ctx context.Context, s *archiveStream, dir agent
 	if err := s.Send(agentapi.AcceptedFrame, nil); err != nil {
 		return agentapi.ArchiveResult{}, err
 	}
-	return d.importArchive(ctx, s.input, dir)
+	return d.importArchive(ctx, s.input, dir, writer)
 }
 
-// importArchive creates a directory, which is complete and durable before it has its name.
-func (d *dataStore) importArchive(ctx context.Context, archive io.Reader, dir agentapi.DataDirectory) (agentapi.ArchiveResult, error) {
+// importArchive creates a directory, which is complete and durable before it has its name. writer may be nil.
+func (d *dataStore) importArchive(ctx context.Context, archive io.Reader, dir agentapi.DataDirectory, writer *agentapi.DataWriter,
+) (agentapi.ArchiveResult, error) {
 	if err := d.checkImport(dir, 0); err != nil {
 		return agentapi.ArchiveResult{}, err
 	}
 	staged := stagingPrefix + d.agent.process + "." + dir.Name()
-	summary, err := d.stage(ctx, archive, filepath.Join(d.root, staged), dir)
+	summary, err := d.stage(ctx, archive, filepath.Join(d.root, staged), dir, writer)
 	if err == nil {
 		err = d.publishImport(staged, dir)
 	}
@@ -88,7 +90,8 @@ func (d *dataStore) reportImport(ctx context.Context, dir agentapi.DataDirectory
 	}
 }
 
-func (d *dataStore) stage(ctx context.Context, archive io.Reader, path string, dir agentapi.DataDirectory) (dataarchive.Summary, error) {
+func (d *dataStore) stage(ctx context.Context, archive io.Reader, path string, dir agentapi.DataDirectory, writer *agentapi.DataWriter,
+) (dataarchive.Summary, error) {
 	target := dataarchive.Target{Dir: filepath.Join(path, dataFilesDir), Fits: d.fits}
 	if err := files.MkdirAll(target.Dir, 0o700); err != nil {
 		return dataarchive.Summary{}, err
@@ -106,6 +109,9 @@ func (d *dataStore) stage(ctx context.Context, archive io.Reader, path string, d
 	entries := map[string][]byte{dataOwnerFile: owner, dataImportedFile: nil}
 	if summary.New {
 		entries[dataNewFile] = nil
+	}
+	if writer != nil {
+		entries[dataWriterFile], _ = json.Marshal(writer) // it was decoded from JSON
 	}
 	for name, content := range entries {
 		if err := files.ReplacePath(filepath.Join(path, name), content, 0o600); err != nil {

@@ -39,6 +39,7 @@ type dataStore struct {
 
 func (a *Agent) addDataStore() (err error) {
 	a.data = &dataStore{agent: a, wake: make(chan struct{}, 1), naming: make(chan struct{}, 1)}
+	a.results = newResults(a)
 	a.data.root, err = filepath.Abs(filepath.Join(a.cfg.DataDir, "data"))
 	return err
 }
@@ -80,6 +81,9 @@ func (d *dataStore) run(ctx context.Context) error {
 }
 
 func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) error {
+	if err := d.agent.results.report(ctx, ack.Restored); err != nil { // the control plane waits only for the report of the data
+		return err
+	}
 	defer d.lockNames()()
 	found, surrendered, err := d.scan()
 	var names []string
@@ -176,7 +180,7 @@ func (d *dataStore) isEmpty(dir agentapi.DataDirectory) bool {
 			empty, _ := isEmptyDir(filepath.Join(path, dataFilesDir)) // false after an error
 			return !empty
 		}
-		return e.Name() != dataOwnerFile && e.Name() != dataNewFile
+		return e.Name() != dataOwnerFile && e.Name() != dataNewFile && e.Name() != dataWriterFile
 	})
 }
 

@@ -165,6 +165,7 @@ func TestPerAgentDataOutlastsARestoreOfEarlierUnits(t *testing.T) {
 		f.rollCollector(lingerLonger)
 		f.rollCollector(lingerLonger)
 		restore()
+		f.continueOnLaterData(collectors.Kind(), "logs")
 		pass(4 * timeout)
 		f.expect("logs@a 1", "logs@a 2", "logs@a 3")
 		require.Len(t, f.dataRecords(), 1)

@@ -27,8 +27,9 @@ func (f follower) watch(a *attempt) { a.requestStop(f.follow(a)) }
 // to an earlier spec, phase or readiness. The informer cannot distinguish that from a late event, so a read confirms each difference. A
 // read also follows each restore, since the informer may not show it at all: see noteRestored.
 func (f follower) follow(a *attempt) (err error) {
+	report := &runReport{follower: f, attempt: a}
 	if a.offline {
-		_, err = f.write(a.ctx, always, f.claim(a, true))
+		_, err = f.write(a.ctx, report.again, report.change())
 	}
 	close(a.reported)
 	outdated := func(unit kind.Instance) bool {
@@ -55,7 +56,7 @@ func (f follower) follow(a *attempt) (err error) {
 		restored := cluster != checked
 		if restored || differs(f.unit()) {
 			var since time.Time
-			_, err = f.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error {
+			_, err = f.write(a.ctx, report.again, func(unit kind.Instance, s *UnitStatus) error {
 				if outdated(unit) {
 					since = cmp.Or(since, time.Now())
 					return cmp.Or(f.restartObstacle(a, unit, since), ErrSpecChanged)
@@ -67,7 +68,7 @@ func (f follower) follow(a *attempt) (err error) {
 				if !s.is(unitstate.Bound) {
 					return nil
 				}
-				return f.claim(a, true)(unit, s)
+				return report.change()(unit, s)
 			})
 		}
 		if s := f.status(f.unit()); err == nil && f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts {
@@ -85,6 +86,35 @@ func (f follower) follow(a *attempt) (err error) {
 		}
 	}
 	return err
+}
+
+// runReport records the start of a run that has already begun. A restore holds back such a write like any other start.
+type runReport struct {
+	follower
+	attempt   *attempt
+	continues bool // the write says that the run continues, which is enough for a job that only waits for the reports of results
+}
+
+func (r *runReport) change() statusChange {
+	claim := r.claim(r.attempt, true)
+	return func(unit kind.Instance, s *UnitStatus) error {
+		err := claim(unit, s)
+		if err == nil && r.continues {
+			s.Reason, s.Message = unitstate.ReasonContinued, agentapi.BeganAfterBackup
+		}
+		return err
+	}
+}
+
+// again accepts every error, but first waits for as long as a restore would deny the write again.
+func (r *runReport) again(err error) bool {
+	awaitsResults := heldBack(err) && !awaitsData(err) && r.policy.OnLost != Exclusive
+	if awaitsResults && !r.continues {
+		r.continues = true
+	} else if heldBack(err) {
+		_ = r.ask(r.attempt.ctx, agentapi.WaitingStart{Admitted: true}, func(agentapi.StartVerdict) {}) // the write sees a cancellation
+	}
+	return true
 }
 
 // restartObstacle returns nil if an attempt may stop in order to restart. Otherwise it returns why it must stop instead, or an error that
@@ -105,6 +135,9 @@ func (f follower) restartObstacle(a *attempt, unit kind.Instance, since time.Tim
 	unit = f.kind.Copy(unit)
 	s := f.status(unit)
 	s.Phase, s.Starts, s.Session = Running, s.Starts+1, f.status(a.unit).Session
+	if s.Reason == unitstate.ReasonContinued { // unlike that run, the next one is a new start
+		s.Reason = ""
+	}
 	ctx, cancel := context.WithTimeout(a.ctx, writeTimeout)
 	defer cancel()
 	_, err := unitsOf(f.binding).UpdateStatus(ctx, unit, client.DryRun())

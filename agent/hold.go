@@ -27,8 +27,9 @@ type hold struct {
 
 // standing tracks whether the control plane has a binding.
 type standing struct {
-	confirmedIn atomic.Uint64        // link.restored before the latest write that succeeded
-	held        atomic.Pointer[hold] // stays set if the run is stopped
+	confirmedIn atomic.Uint64            // link.restored before the latest write that succeeded
+	held        atomic.Pointer[hold]     // stays set if the run is stopped
+	question    atomic.Pointer[question] // for the arbiter; nil unless a start waits
 }
 
 // holdRun notes that the binding has vanished. It returns nil unless a run continues, which an Exclusive one never does.

@@ -74,6 +74,7 @@ func TestARestoredOrderedSetGoesBackOneMemberAtATime(t *testing.T) {
 		require.Len(t, f.adminStatus().HeldRuns, 3)
 		require.Len(t, f.adminStatus().HeldStarts, 3)
 
+		f.continueOnLaterData(groupSets.Kind(), "crew")
 		pass(3 * timeout)
 		f.expect("-v1", "+v0")
 		require.Contains(t, f.adminStatus().HeldRuns[1], "one member at a time")

@@ -40,7 +40,8 @@ func (w *worker) steps(s *start) []step {
 		{!s.repeated, w.preparation.chooseVersion}, // decides whether anything is prepared
 		{true, w.data.awaitRelease},                // an export has the directory to itself
 		{true, w.data.open},                        // Runner.Prepare gets the directory
-		{true, w.ports.assign},                     // and the addresses
+		{true, w.writer.await},                     // unless a later version has written to it
+		{true, w.ports.assign},                     // Runner.Prepare also gets the addresses
 		{true, w.tokens.await},                     // and the tokens
 		{true, w.preparation.prepareLatest},        // while the unit that this one replaces still serves
 		{true, handover.await},                     // stops that unit, so it follows all that can fail or be slow
@@ -67,6 +68,7 @@ func (w *worker) watchers(a *attempt, probes prober) []watcher {
 		{true, generationReporter{w.preparation}.watch},
 		{true, decodeReporter{w.binding}.watch},
 		{inSet(a.unit), w.tenancy.watch},
+		{a.data.root != "", func(a *attempt) { w.writer.watchRun(a, w.preparation.replaces) }},
 		{true, timeLimit{w.binding}.watch},
 		{agentapi.ProofOf(a.unit) > 0, prover{w.binding}.watch},
 		{probed, probes.watch},
@@ -177,6 +179,7 @@ func (w *worker) oversee(a *attempt) outcome {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer a.end()
+	w.writer.note(a.unit)
 	w.saved.begin(a.unit)
 	agentapi.WaitWhileFrozen(a.ctx)
 	probes, err := a.probesOf(a.unit)

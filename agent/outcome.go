@@ -54,6 +54,8 @@ type outcome struct {
 
 	FollowedGeneration int64 `json:"followedGeneration,omitempty"`
 
+	Result *agentapi.Result `json:"result,omitempty"` // only in the outcomeFile of a job
+
 	// Restart is why the agent starts the unit again regardless of its policy, or empty. Reason cannot express this, since a request to
 	// stop may have any reason.
 	Restart restartCause `json:"restart,omitempty"`

@@ -93,9 +93,9 @@ func (p *preparation) mayRestartPrepared(previous *outcome) bool {
 }
 
 // mustRestart reports whether a version of the unit has a spec that replaces the one with which it was started. A unit on its last
-// start keeps running, since stopping would end it.
+// start keeps running, since stopping would end it. So does one whose data is from a later spec.
 func (p *preparation) mustRestart(started, unit kind.Instance) bool {
-	return !exhausted(p.status(unit)) && p.replaces(started, unit)
+	return !exhausted(p.status(unit)) && p.replaces(started, unit) && !p.env.writer.supersedes(unit)
 }
 
 // replaces is mustRestart for a unit that has a start left.
@@ -130,6 +130,9 @@ func (p *preparation) prepareLatest(s *start) error {
 			failure := &agentapi.Failure{Reason: unitstate.ReasonPrepareFailed, Err: p.decodeError(unit)}
 			return cmp.Or[error](context.Cause(p.wanted), failure)
 		}
+		if p.env.writer.supersedes(unit) {
+			return errUnprepared
+		}
 		p.announceRetry(unit)
 		if err := p.prepareVersion(p.wanted, unit); !errors.Is(err, errUnprepared) {
 			return err
@@ -148,6 +151,7 @@ func (p *preparation) announceRetry(unit kind.Instance) {
 
 // prepareVersion calls the application's function, and cancels it with errUnprepared if the spec changes.
 func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) error {
+	p.env.writer.note(unit)
 	a := p.env.newAttempt(unit)
 	close(a.reported)
 	a.lease = a.leases.cache.NewLease()

@@ -22,14 +22,13 @@ type restoreGate struct {
 	admission
 	revived  bool // see agentapi.WaitingStart
 	hasData  bool
-	admitted atomic.Bool              // it has passed both steps
-	question atomic.Pointer[question] // for the arbiter; nil unless it waits
-	standIn  atomic.Pointer[string]   // see agentapi.StartVerdict; nil unless this wait has had a stand-in
+	admitted atomic.Bool            // it has passed both steps
+	standIn  atomic.Pointer[string] // see agentapi.StartVerdict; nil unless this wait has had a stand-in
 }
 
-// question is one wait at a restoreGate.
+// question is one wait of a start for the arbiter.
 type question struct {
-	prepares bool
+	agentapi.WaitingStart
 	since    time.Time
 	verdicts chan agentapi.StartVerdict // buffers the latest verdict
 	granted  bool                       // the arbiter's goroutine owns it
@@ -50,8 +49,8 @@ func (g *restoreGate) await(prepares bool) error {
 		return nil
 	}
 	if g.revived || g.hasRival() {
-		defer g.question.Store(nil)
-		if err := g.ask(prepares); err != nil {
+		defer g.question.Store(nil) // only once it is admitted, so that the arbiter always sees its claim on the machine
+		if err := g.awaitRelease(prepares); err != nil {
 			return err
 		}
 		defer g.awaitSuperseded()
@@ -69,35 +68,61 @@ func (g *restoreGate) hasRival() bool {
 	return slices.ContainsFunc(g.supervisors, func(s *supervisor) bool { return s.find(rival) != nil })
 }
 
-func (g *restoreGate) ask(prepares bool) error {
-	q := &question{prepares: prepares, since: time.Now(), verdicts: make(chan agentapi.StartVerdict, 1)}
-	g.question.Store(q)
+func (g *restoreGate) awaitRelease(prepares bool) error {
 	defer g.standIn.Store(nil)
-	rungroup.Notify(g.link.runsChanged)
+	return g.awaitGrant(g.wanted, agentapi.WaitingStart{Prepares: prepares, Revived: g.revived}, func(v agentapi.StartVerdict) {
+		if v.StandIn != "" {
+			g.standIn.Store(&v.StandIn)
+		}
+		if g.revived && v.Restored {
+			g.reportHeldBack(v, &outcome{Reason: unitstate.ReasonRestored, Message: agentapi.EndedAfterBackup})
+		} else if v.Wait != "" || g.standIn.Load() != nil {
+			g.reportHeldBack(v, nil)
+		}
+	})
+}
+
+// ask waits until the control plane grants a start, and passes each of its verdicts to report. The arbiter asks for all starts of the
+// machine at once, so the wait costs no request of its own.
+func (b *binding) ask(ctx context.Context, start agentapi.WaitingStart, report func(agentapi.StartVerdict)) error {
+	defer b.question.Store(nil)
+	return b.awaitGrant(ctx, start, report)
+}
+
+// awaitGrant is ask for a caller that withdraws the question itself.
+func (b *binding) awaitGrant(ctx context.Context, start agentapi.WaitingStart, report func(agentapi.StartVerdict)) error {
+	start.Binding = b.id
+	q := &question{WaitingStart: start, since: time.Now(), verdicts: make(chan agentapi.StartVerdict, 1)}
+	b.question.Store(q)
+	rungroup.Notify(b.link.runsChanged)
 	for {
 		select {
-		case <-g.wanted.Done():
-			return context.Cause(g.wanted)
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		case v := <-q.verdicts:
-			if v.StandIn != "" {
-				g.standIn.Store(&v.StandIn)
-			}
-			if g.revived && v.Restored {
-				g.reportHeldBack(v, &outcome{Reason: unitstate.ReasonRestored, Message: agentapi.EndedAfterBackup})
-			} else if v.Wait != "" || g.standIn.Load() != nil {
-				g.reportHeldBack(v, nil)
-			}
-			if v.Wait == "" {
+			if report(v); v.Wait == "" {
 				return nil
 			}
 		}
 	}
 }
 
-// reportDenial reports in the status that a request to start has failed because of a restore, if it has. previous may be nil.
-func (b *binding) reportDenial(err error, previous *outcome) {
+// heldBack reports whether a restore is why a request to start was denied.
+func heldBack(err error) bool { return apierrors.HasStatusCause(err, agentapi.RestoredCause) }
+
+// awaitRestore waits for as long as a restore holds back the start that has failed with an error, if it does. previous may be nil.
+func (b *binding) awaitRestore(err error, previous *outcome) {
 	if cause, ok := apierrors.StatusCause(err, agentapi.RestoredCause); ok {
-		b.reportHeldBack(agentapi.StartVerdict{Wait: cause.Message}, previous)
+		report := func(v agentapi.StartVerdict) { b.reportWait(v, previous) }
+		report(agentapi.StartVerdict{Wait: cause.Message})
+		_ = b.ask(b.wanted, agentapi.WaitingStart{Admitted: true}, report) // the next request sees a cancellation
+	}
+}
+
+// reportWait is reportHeldBack for a verdict that does not grant the start.
+func (b *binding) reportWait(v agentapi.StartVerdict, previous *outcome) {
+	if v.Wait != "" {
+		b.reportHeldBack(v, previous)
 	}
 }
 

@@ -87,7 +87,9 @@ func TestARestoredSetWithDataKeepsServing(t *testing.T) {
 
 					restore()
 					pass(3 * time.Second)
-					f.changeCrew(toVersion(applied))
+					if f.changeCrew(toVersion(applied)); applied == 0 {
+						f.continueOnLaterData(groupSets.Kind(), "crew")
+					}
 					for began := time.Now(); time.Since(began) < 3*timeout; {
 						response := f.postToCrew()
 						require.Equal(t, http.StatusOK, response.Code, "after %s: %s", time.Since(began), response.Body)
@@ -152,6 +154,8 @@ func TestARestoreStopsRunsAtOnceIfTheMemberDeniesTheirReport(t *testing.T) {
 		f.takeHistory()
 		restore()
 		pass(timeout / 2)
-		require.ElementsMatch(t, []string{"-unknown, unbound: true", "+known"}, f.takeHistory())
+		f.expect("-unknown, unbound: true")
+		pass(timeout)
+		f.expect("+known")
 	}, func(cfg *controlplane.Config) { cfg.Authorizers = []authz.Authorizer{deny} })
 }

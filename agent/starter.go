@@ -70,12 +70,9 @@ func (r *starter) claimStart(a *attempt, first, restart bool, known *UnitStatus)
 	return r.write(r.wanted, func(err error) bool { return r.retriesStart(err, a.previous) }, claim)
 }
 
-// retriesStart accepts every error of a start. The wait for data can be long, so the unit must not seem to serve meanwhile.
+// retriesStart accepts every error of a start.
 func (r *starter) retriesStart(err error, previous *outcome) bool {
-	r.reportDenial(err, previous)
-	if awaitsData(err) && r.status(r.unit()).Ready {
-		r.reportNotReady(r.wanted)
-	}
+	r.awaitRestore(err, previous)
 	return true
 }
 

@@ -280,6 +280,7 @@ func (s *supervisor) remove(binding string) {
 	dir := s.dirOf(binding)
 	s.agent.logs.Forget(dir.path)
 	s.agent.cache.forget(dir)
+	s.agent.results.keep(dir)
 	if !dir.tryRemove("") {
 		s.leftovers = append(s.leftovers, binding)
 	}

@@ -225,8 +225,8 @@ func TestAfterARestoreEachNamespaceWaitsForItsOwnGracePeriods(t *testing.T) {
 		f.expect("+j@a")
 
 		f.stop()
-		f.start() // the wait begins again, but not for j
-		pass(timeout + 190*time.Second)
+		f.start() // the wait continues, but not for j
+		pass(160 * time.Second)
 		f.expect()
 		pass(30 * time.Second)
 		f.expect("+slow@a")

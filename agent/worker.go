@@ -39,6 +39,7 @@ type worker struct {
 	sleeper     *sleeper
 	dials       dials
 	logs        *logSaver
+	results     *results
 
 	// The worker's goroutine owns these.
 	previous *outcome   // of the last attempt
@@ -57,6 +58,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.started.Store(w.record != nil)
 	w.admission = admission{b, a.supervisors}
 	w.gate, w.tenancy = newRestoreGate(w.admission, status), newTenancy(b, unit, w.data)
+	w.writer, w.results = newDataWriter(b, w.data), a.results
 	w.output = a.logs.Open(b.dir.path, s.maxLogBytes, b.log)
 	w.logs = &logSaver{binding: b, output: w.output, limit: s.savedLogBytes}
 	w.tokens = newUnitTokens(b, w.output)
@@ -82,7 +84,9 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	}
 	w.preparation = &preparation{binding: b, env: env, saved: w.saved, synced: s.synced}
 	w.ports = &unitPorts{binding: b, machine: a.ports, inUse: a.portsInUse, prepared: w.preparation.version}
-	mayStart := func(unit kind.Instance) bool { return w.preparation.isPrepared(unit) && !w.tenancy.forgotten(unit) }
+	mayStart := func(unit kind.Instance) bool {
+		return w.preparation.isPrepared(unit) && !w.tenancy.forgotten(unit) && !w.writer.supersedes(unit)
+	}
 	w.starter = &starter{binding: b, env: env, saved: w.saved, mayStart: mayStart, inherited: !synced && status.is(unitstate.Started)}
 	w.sleeper = &sleeper{binding: b, idle: idleGate{since: time.Now()}}
 	env.idle = &w.sleeper.idle
@@ -180,7 +184,9 @@ func (w *worker) saveOutcome(result *outcome) {
 	if result.Reason == unitstate.ReasonAsleep && !w.saved.stays() {
 		put = files.WritePathUnsynced
 	}
+	result.Result = w.resultOf(result)
 	w.dir.warnUnsaved(w.dir.write(outcomeFile, result, put))
+	w.results.noteSaved(w.binding, result.Result)
 }
 
 // The back-off between restarts. A run that lasts as long as the maximum resets it.

@@ -34,6 +34,8 @@ func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	id := regexp.MustCompile(`(\S+) +a +tasks default/db +Owned`).FindStringSubmatch(admin.do("data list"))[1]
 	admin.run("data remove %s --yes", id).fails(t, 1, "belongs to tasks default/db")
 	admin.run("data remove ../x --yes").fails(t, 1, "no directory has the ID")
+	admin.do("data continue db")
+	require.Contains(t, admin.do("get task db -o yaml"), agentapi.ContinuedAnnotation)
 
 	admin.apply(fmt.Sprintf(manifest, 0))
 	admin.until("get task db", "Waiting")

@@ -112,7 +112,8 @@ func TestRolloutContinueOverrulesAVerdict(t *testing.T) {
 		admin.pipe(fmt.Sprintf(pool, replicas, replicas+1), "apply").succeeds(t)
 	}
 	apply(0)
-	require.Contains(t, rollout("continue").succeeds(t), "it has no rollout under way")
+	require.Contains(t, rollout("continue").succeeds(t), "has no rollout under way")
+	admin.until("get pool/p -o yaml", "agent.keelson.dev/continued-at")
 	apply(1)
 	admin.until("get pool/p -o yaml", "revision: 2")
 

@@ -52,6 +52,9 @@ type ArchiveRequest struct {
 	Move *MoveRequest `json:"move,omitempty"`
 	Part *DataMove    `json:"part,omitempty"`
 
+	// Writer is that of ArchiveResult, for the target of a move.
+	Writer *DataWriter `json:"writer,omitempty"`
+
 	// ListRestored asks for a RestoredFrame for each directory that a backup tool has restored on the machine. TakeRestored is the name of
 	// one, which then becomes an unowned directory, as by an import. Both need DataRecoveryFeature.
 	ListRestored bool   `json:"listRestored,omitempty"`
@@ -92,6 +95,9 @@ type ArchiveResult struct {
 
 	// Bytes follows the check of a move's source. It is the latest size of the directory, or 0 if that is unknown.
 	Bytes int64 `json:"bytes,omitempty"`
+
+	// Writer follows the same check, if the source has recorded one.
+	Writer *DataWriter `json:"writer,omitempty"`
 
 	// Imported is the new directory. Verified means that the archive had a count and a digest.
 	Imported DataDirectory `json:"imported,omitzero"`

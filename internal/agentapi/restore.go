@@ -17,12 +17,18 @@ const (
 	// EndedAfterBackup is the message of the last stop of a unit that only the backup shows as running.
 	EndedAfterBackup = "the run had ended after the backup from which the control plane was restored"
 
+	// BeganAfterBackup is the message of a unit whose run the backup does not show.
+	BeganAfterBackup = "the unit continues a run that began after the restored backup"
+
 	// RestoredCause is in the denial of a start that a restore holds back. Its message is for the unit's status.
 	RestoredCause metav1.CauseType = "Restored"
 
 	// MaxHeldRuns and MaxHeldBytes keep a RunsRequest within the limit of a request's body. An agent stops the runs beyond them.
 	MaxHeldRuns  = 1024
 	MaxHeldBytes = 2 << 20
+
+	// MaxResults limits the results in a RunsRequest.
+	MaxResults = 64
 )
 
 // BindingID identifies one placement of a unit. It is a valid name of a file.
@@ -42,6 +48,20 @@ type RunsRequest struct {
 	// Admitted has the other bindings that use resources of the machine, and InUse the names of the directories of all runs.
 	Admitted []string `json:"admitted,omitempty"`
 	InUse    []string `json:"inUse,omitempty"`
+
+	// Results are sent in requests of their own, before the agent reports its data.
+	Results []Result `json:"results,omitempty"`
+}
+
+// Result is how a binding of a job has ended.
+type Result struct {
+	Resource   string          `json:"resource"`
+	APIVersion string          `json:"apiVersion"`
+	Namespace  string          `json:"namespace,omitempty"`
+	Name       string          `json:"name"`
+	UID        types.UID       `json:"uid"`
+	Array      types.UID       `json:"array,omitempty"`
+	Status     json.RawMessage `json:"status"` // including the application's fields
 }
 
 // HeldRun is a run whose binding has vanished.
@@ -59,12 +79,20 @@ type WaitingStart struct {
 	Prepares bool          `json:"prepares,omitempty"` // it takes nothing from a run yet, and asks again before it does
 	Revived  bool          `json:"revived,omitempty"`  // it has started before, but the machine has no trace of that
 	Waited   time.Duration `json:"waited,omitempty"`
+
+	// Admitted means that it takes nothing from a run any more. It asks whether the API would allow its start, which has been denied, and
+	// whether it may have the data of Writer.
+	Admitted bool        `json:"admitted,omitempty"`
+	Writer   *DataWriter `json:"writer,omitempty"`
 }
 
 // RunsResponse holds the control plane's decisions, by binding. Bindings that it omits are unchanged.
 type RunsResponse struct {
 	Runs   map[string]RunVerdict   `json:"runs,omitempty"`
 	Starts map[string]StartVerdict `json:"starts,omitempty"`
+
+	// Undecided means that all of them wait for an operator, so that the agent need not ask often.
+	Undecided bool `json:"undecided,omitempty"`
 }
 
 // RunVerdict is the decision about a HeldRun.

@@ -106,7 +106,8 @@ func (c *Core) withCertificates(api http.Handler) http.Handler {
 
 // authenticator identifies users by certificate, by Config.Tokens and by Config.Authenticators.
 func (c *Core) authenticator() authn.Authenticator {
-	return authn.Union(append([]authn.Authenticator{c.Credentials.Authenticator(), authn.Tokens(c.cfg.Tokens)}, c.cfg.Authenticators...)...)
+	certificates := c.agents.Enrollment.Readmitting(c.Credentials.Authenticator())
+	return authn.Union(append([]authn.Authenticator{certificates, authn.Tokens(c.cfg.Tokens)}, c.cfg.Authenticators...)...)
 }
 
 // serveAdmin authorizes and serves a request for one of the administrator's routes.

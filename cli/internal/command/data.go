@@ -37,6 +37,7 @@ func (p *Program) dataCommands() []*cobra.Command {
 	const short = "List, move, export, import, recover, adopt, give up and remove the lasting data of units"
 	commands := []*cobra.Command{
 		p.dataList(), p.dataMove(), p.dataExport(), p.dataImport(), p.dataRecover(), p.dataAdopt(), p.dataGiveUp(), p.dataRemove(),
+		p.dataContinue(),
 	}
 	return []*cobra.Command{group("data", short, commands...)}
 }

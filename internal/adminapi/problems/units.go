@@ -42,6 +42,10 @@ func judgeUnit(object adminapi.ProblemObject, s *agent.UnitStatus, now time.Time
 		held := found(StartHeld, object, "the restore keeps it from starting: "+s.Message)
 		return []finding{held.listed("units that the restore keeps from starting", fmt.Sprintf("%s (%s)", describe(object), s.Message))}
 	}
+	if s.Phase == agent.Running && s.Reason == unitstate.ReasonSpecHeld {
+		held := found(RunHeld, object, "it keeps running with a spec that the backup lacks: "+s.Message)
+		return []finding{held.listed("runs that the restored backup lacks", fmt.Sprintf("%s (%s)", describe(object), s.Message))}
+	}
 	if why := whyNotStarting(s); why != "" {
 		return []finding{startFailing(object, why)}
 	}

@@ -67,6 +67,7 @@ func (p *Pools) mutate(ctx context.Context, r *admission.Request) error {
 	for _, d := range p.declared {
 		if r.Verb == client.Update && r.Kind.Is(d.Units) {
 			d.deferRestart(r.Object, r.Old)
+			d.noteEdit(ctx, r)
 		}
 	}
 	if err := p.admitCordon(r); err != nil {
@@ -88,6 +89,7 @@ func (p *Pools) completeLease(r *admission.Request, lease *coordinationv1.Lease)
 		if _, ok := agentapi.NameOfLease(lease.Name, pool.resource); ok {
 			old, _ := r.Old.(*coordinationv1.Lease)
 			fleet.NotePredecessor(lease, old, p.Store.Position().Revision)
+			fleet.NoteHeldSince(lease, old)
 		}
 	}
 }

@@ -39,6 +39,9 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 		allowed := (requestsCertificate && enrollment.HasToken(&a.User)) || (readsMembers && a.User.In(agentapi.GatewayGroup))
 		return authz.Decision{Allowed: allowed}, nil
 	}
+	if why := enrollment.AwaitsReadmission(&a.User); why != "" {
+		return authz.Decision{}, apierrors.NewServiceUnavailable("cannot repeat the enrollment that the restore has lost: " + why)
+	}
 	ownLease := a.Namespace == agentapi.LeaseNamespace && a.Name == id.Lease()
 	if ownLease && r.is(kind.Lease.Kind(), "", "get") { // this is how an agent learns that it was replaced
 		return authz.Decision{Allowed: true}, nil

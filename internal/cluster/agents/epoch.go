@@ -59,6 +59,12 @@ func (p *pool) exclusiveWait(ctx context.Context, namespace string) (string, err
 	return "after a restore, Exclusive units wait for the agents' timeout and their namespace's longest grace period", nil
 }
 
+// precedesRestore reports whether a time is from before the latest restore.
+func (p *pool) precedesRestore(ctx context.Context, at time.Time) (bool, error) {
+	restore, err := p.records.ReadRestore(ctx)
+	return err == nil && restore.FollowsTime(at), err
+}
+
 // RestoreHolds describes the runs that a restore keeps, and the units that it keeps from starting. It needs no quorum.
 func (p *Pools) RestoreHolds(ctx context.Context) (runs, starts []string) {
 	if p.Store == nil || p.RestoredCluster() == 0 {
@@ -90,9 +96,13 @@ func (p *Pools) HeldRuns(ctx context.Context) (runs []string) {
 	return runs
 }
 
+// exclusiveProgress names the fleet.Progress of openEpoch.
+const exclusiveProgress = "exclusive"
+
 // openEpoch writes the current epoch, after waiting out an earlier one.
 func (r *lifecycle) openEpoch(ctx context.Context) {
-	began, seen := time.Now(), map[string]time.Duration{}
+	var began time.Time
+	seen := map[string]time.Duration{}
 	rungroup.Retry(ctx, func() bool {
 		last, restored, err := r.readEpoch(ctx)
 		if err != nil {
@@ -102,13 +112,21 @@ func (r *lifecycle) openEpoch(ctx context.Context) {
 		if next.Cluster == last.Cluster && next.Timeout == last.Timeout {
 			return true
 		}
+		if restored && began.IsZero() {
+			earlier, err := r.view.ReadProgress(ctx, exclusiveProgress)
+			if err != nil {
+				return false
+			}
+			began = time.Now().Add(-earlier.Waited)
+			maps.Copy(seen, earlier.Grace)
+		}
 		if restored {
 			if err := r.evictExclusive(ctx, &last); err != nil {
 				r.Log.Warn("after a restore, no Exclusive unit starts until all were evicted",
 					zap.String("agents", r.resource), zap.Error(err))
 				return false
 			}
-			if r.awaitNamespaces(ctx, last, began.Add(next.Timeout), seen) != nil {
+			if r.awaitNamespaces(ctx, last, began, next.Timeout, seen) != nil {
 				return false
 			}
 			next.Timeout = r.Timeout
@@ -125,13 +143,15 @@ func (r *lifecycle) writeEpoch(ctx context.Context, e epoch) error {
 // awaitNamespaces opens each namespace when its longest grace period has passed since the earlier sessions expired, and returns when none
 // is left. Units that are created again meanwhile can prolong the wait. seen remembers the grace periods of deleted ones,
 // up to the ceiling.
-func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.Time, seen map[string]time.Duration) error {
+func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, began time.Time, timeout time.Duration, seen map[string]time.Duration,
+) error {
+	expired := began.Add(timeout)
 	cluster, earliest := r.pools.Store.Position().ClusterID, expired.Add(agent.Policy{}.GracePeriod())
 	r.Log.Info("after a restore, Exclusive units wait before they start", zap.String("agents", r.resource),
 		zap.Duration("wait", time.Until(earliest)))
 	for {
 		var waiting []string
-		pause := r.Timeout
+		pause := r.Timeout / 4
 		for namespace, grace := range r.longestGracePeriods(seen) {
 			seen[namespace] = min(grace, maxExclusiveGrace)
 			if left := time.Until(expired.Add(grace)); left > 0 && e.waits(cluster, namespace) {
@@ -139,6 +159,8 @@ func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.T
 			}
 		}
 		slices.Sort(waiting)
+		progress := fleet.Progress{Waited: time.Since(began), Grace: seen}
+		_ = r.view.WriteProgress(ctx, exclusiveProgress, progress) // or the next leader waits longer
 		switch left := time.Until(earliest); {
 		case left > 0:
 			pause = min(pause, left)
@@ -157,7 +179,7 @@ func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.T
 	}
 }
 
-// evictExclusive ends the bindings of Exclusive units. Bindings from a backup have fences that later bindings may have exceeded.
+// evictExclusive ends the bindings of Exclusive units that are from the backup. They have fences that later bindings may have exceeded.
 func (r *lifecycle) evictExclusive(ctx context.Context, e *epoch) error {
 	cluster := r.pools.Store.Position().ClusterID
 	for _, c := range r.unitControllers {
@@ -165,8 +187,14 @@ func (r *lifecycle) evictExclusive(ctx context.Context, e *epoch) error {
 		if err != nil {
 			return err
 		}
+		restore, err := r.records.ReadRestore(ctx) // after the units, or it would take a new fence for one that the store has yet to reach
+		if err != nil {
+			return err
+		}
 		for _, unit := range page.Items {
-			if s := c.status(unit); !unitstatus.Holds(s) || s.Policy.OnLost != agent.Exclusive || !e.waits(cluster, unit.GetNamespace()) {
+			s := c.status(unit)
+			restored := unitstatus.Holds(s) && s.Policy.OnLost == agent.Exclusive && restore.Follows(s.Fence)
+			if !restored || !e.waits(cluster, unit.GetNamespace()) {
 				continue
 			}
 			always := func(kind.Instance) error { return nil }

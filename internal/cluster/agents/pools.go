@@ -147,6 +147,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	added.restores = restores.NewServer(added.records, added.exclusiveWait)
 	p.Enrollment.Pools[added.resource] = &enrollment.Pool{
 		Pool: added.view, Enroll: cfg.Enroll, EvictReserved: added.evictReserved, TimeoutOf: added.sessions.TimeoutOf,
+		PrecedesRestore: added.precedesRestore,
 	}
 	for _, other := range p.all {
 		if a, b := "."+added.resource, "."+other.resource; strings.HasSuffix(a, b) || strings.HasSuffix(b, a) {

@@ -37,7 +37,8 @@ type driver struct {
 	request agentapi.MoveRequest
 	units   *kind.Kind
 	caller  *caller
-	id      int64 // of the agentapi.DataMove, once it may be stored
+	id      int64                // of the agentapi.DataMove, once it may be stored
+	writer  *agentapi.DataWriter // as of the check of the source
 }
 
 // run leaves the data on the source after an error, unless it also returns where the data has moved.
@@ -167,7 +168,7 @@ func (d *driver) check(ctx context.Context) error {
 		}
 		target := record.Move.Agent
 		d.caller.update(func(p *MoveProgress) { p.To = target })
-		receipt.Bytes = source.Bytes
+		receipt.Bytes, d.writer = source.Bytes, source.Writer
 		_, rejection = d.ask(ctx, target, receipt)
 		if rejection == nil || d.request.To != "" || len(record.Move.Rejected) == maxRejected {
 			return rejection

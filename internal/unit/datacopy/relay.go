@@ -40,6 +40,7 @@ func (d *driver) copy(ctx context.Context, record *agentapi.DataRecord) (err err
 		}
 	}()
 	export, receipt := requestsOf(record)
+	receipt.Writer = d.writer
 	target, err := d.open(ctx, fail, record.Move.Agent, receipt)
 	if err != nil {
 		return err

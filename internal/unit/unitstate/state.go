@@ -69,6 +69,12 @@ const (
 	ReasonAdopted         = "Adopted"
 )
 
+// The reasons that an agent gives a run after a restore.
+const (
+	ReasonSpecHeld  = "SpecHeld"  // it does not restart with the earlier spec that the restore has brought back
+	ReasonContinued = "Continued" // it had begun before its start was stored, so holding that back would prevent nothing
+)
+
 // Facts holds the parts of an agent.UnitStatus that determine the state.
 type Facts struct {
 	Phase, Reason     string

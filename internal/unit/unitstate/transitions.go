@@ -50,6 +50,7 @@ var transitions = [...]Transition{
 	{Stopped, BackingOff, ControlPlane, "unbound"},
 	{FallingAsleep, Asleep | Waking, ControlPlane, "unbound"},
 	{Waiting | Active | Leaving, Failed | Canceled, ControlPlane, "ended"},
+	{Waiting | Active | Leaving, Succeeded | Failed, ControlPlane, "result adopted"},
 }
 
 // Transitions yields the rows of the table, with their indexes.

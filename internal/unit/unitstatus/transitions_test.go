@@ -51,6 +51,10 @@ func randomWrite(r *rand.Rand, s agent.UnitStatus, needs agent.Needs, now time.T
 	run := s
 	run.Phase, run.Fence, run.Starts, run.StartedAt = agent.Running, s.Fence+1, s.Starts+1, atSecond(0)
 	events = append(events, Adopt{Run: &run})
+	if result := run; r.IntN(8) == 0 {
+		result.Phase, result.Agent, result.Reason = agent.Succeeded, "b", ""
+		events = append(events, AdoptResult{Result: &result})
+	}
 	if needs.WholeGang {
 		c.GangFence, events = now.Unix(), append(events, FailGang{}, ReleaseGang{})
 	}

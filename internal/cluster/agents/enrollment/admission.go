@@ -1,6 +1,7 @@
 package enrollment
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
@@ -79,7 +80,7 @@ func (e *Enrollments) signServing(ctx context.Context, c *candidate) ([]byte, er
 // claim returns the writes of the Lease, the object and the token. decided are the labels of the decision.
 func (c *candidate) claim(decided labels.Set) (writes []*client.Request) {
 	self, leases := c.pool.Client, c.pool.Leases()
-	spec := coordinationv1.LeaseSpec{HolderIdentity: &c.id.Instance, AcquireTime: new(metav1.NowMicro())}
+	spec := coordinationv1.LeaseSpec{HolderIdentity: &c.id.Instance, AcquireTime: cmp.Or(c.acquired, new(metav1.NowMicro()))}
 	switch {
 	case c.lease == nil:
 		meta := metav1.ObjectMeta{Namespace: agentapi.LeaseNamespace, Name: c.id.Lease()}

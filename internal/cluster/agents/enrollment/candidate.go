@@ -36,6 +36,8 @@ type candidate struct {
 	lease  *coordinationv1.Lease // of the name, or nil
 	object kind.Instance         // likewise
 	token  *corev1.Secret        // with this use counted; nil if there is nothing to count
+
+	acquired *metav1.MicroTime // when it has got the name; nil means now
 }
 
 // examine returns the candidate of a request, or a deniedError if no decision could admit it.

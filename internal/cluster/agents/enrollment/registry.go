@@ -35,6 +35,8 @@ type Pool struct {
 	Enroll        func(context.Context, agent.Enrollment) (agent.Decision, error) // may be nil
 	EvictReserved func(ctx context.Context, successor agentapi.ID) error          // before a machine takes over a name
 	TimeoutOf     func(ctx context.Context, name string) (time.Duration, error)   // until a silent agent is lost
+
+	PrecedesRestore func(ctx context.Context, at time.Time) (bool, error)
 }
 
 // HasToken reports whether a user has authenticated with an agent token.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 
@@ -58,4 +59,31 @@ func (p *Pool) OwnsBinding(ctx context.Context, id agentapi.ID, fence int64) (bo
 		}
 		return Holder(lease) == id.Instance && !BoundToPredecessor(lease, fence), nil
 	})
+}
+
+// heldSinceAnnotation is on the Lease of an agent, and holds a time since which no earlier holder of the name has been given a certificate.
+// It outlasts the Lease's own times, which an expiry clears.
+const heldSinceAnnotation = "agent.keelson.dev/held-since"
+
+// HeldSince returns the zero time if release 896201d6 has let the Lease expire.
+func HeldSince(l *coordinationv1.Lease) time.Time {
+	if at := agentapi.TimeOf(l, heldSinceAnnotation); !at.IsZero() || l.Spec.AcquireTime == nil {
+		return at
+	}
+	return l.Spec.AcquireTime.Time
+}
+
+// NoteHeldSince maintains heldSinceAnnotation in a write of an agent's Lease. old may be nil.
+func NoteHeldSince(lease, old *coordinationv1.Lease) {
+	var since time.Time
+	switch {
+	case old != nil && Holder(old) == Holder(lease):
+		since = HeldSince(old)
+	case old != nil && lease.Spec.AcquireTime != nil: // an agent cannot change the holder
+		since = lease.Spec.AcquireTime.Time
+	}
+	if since.IsZero() {
+		since = time.Now()
+	}
+	lease.Annotations = With(lease.Annotations, heldSinceAnnotation, since.UTC().Format(time.RFC3339))
 }

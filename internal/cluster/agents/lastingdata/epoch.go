@@ -124,13 +124,14 @@ func (p *Records) noteDataReport(ctx context.Context, name string) error {
 // Settle maintains the epoch until every agent has reported.
 func (p *Records) Settle(ctx context.Context, env fleet.Env, monitor *liveness.Monitor) {
 	failures := rungroup.NewFailures(env.Log)
+	hearing := &hearing{pool: p.Pool, monitor: monitor}
 	for {
 		e, err := p.readDataEpoch(ctx)
 		if err == nil && e.Settled && len(e.Unheard) == 0 {
 			return
 		}
 		if err == nil {
-			err = p.advanceDataEpoch(ctx, env, monitor.Trusted(), e)
+			err = p.advanceDataEpoch(ctx, env, !e.Settled && hearing.advance(ctx), e)
 		}
 		failures.Report("follow the reports of lasting data after a restore", err)
 		if !rungroup.Sleep(ctx, p.Timeout/4) {

@@ -1,8 +1,10 @@
 package lastingdata
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"path"
 	"slices"
 	"time"
 
@@ -36,6 +38,21 @@ func (r *Restore) WhyUnsettled(timeout time.Duration) string { return r.epoch.aw
 // Awaits reports whether an agent may have yet to learn of the restore.
 func (r *Restore) Awaits(agentName string) bool {
 	return !r.epoch.Settled || slices.Contains(r.epoch.Unheard, agentName)
+}
+
+// Unheard returns the agents in the backup that have yet to report. It is empty until the restore is settled.
+func (r *Restore) Unheard() []string { return r.epoch.Unheard }
+
+// FollowsTime reports whether a time is from before the restore.
+func (r *Restore) FollowsTime(at time.Time) bool {
+	return r.epoch.Cluster != 0 && (r.epoch.At.IsZero() || at.Before(r.epoch.At))
+}
+
+// InBackup reports whether a unit was created before the restore. Unlike Follows, it is exact while the restore has yet to be noticed.
+func (d *Keeper) InBackup(ctx context.Context, r *Restore, unit kind.Instance) (bool, error) {
+	kv, found, err := d.Store.Get(ctx, []byte(path.Join("/registry", d.Units.Group, d.Units.Plural, unit.GetNamespace(), unit.GetName())))
+	withinJump := cmp.Or(r.epoch.Revision, r.epoch.newest) - store.RestoreBump/2
+	return found && kv.CreateRevision < withinJump, err
 }
 
 // HoldsBack returns why a bound unit may not use its data yet, or "".

@@ -107,6 +107,11 @@ type Verdict struct {
 // Trusted reports whether agents have been heard for a whole timeout, so that the silence of one means that it is lost.
 func (r *Monitor) Trusted() bool { return r.heartbeats.untilTrusted(time.Now()) == 0 }
 
+// HeardFor returns for how long agents have been heard without a gap, up to the timeout.
+func (r *Monitor) HeardFor() time.Duration {
+	return r.heartbeats.timeout - r.heartbeats.untilTrusted(time.Now())
+}
+
 // Judge returns the verdict on an agent.
 func (r *Monitor) Judge(ctx context.Context, name string) (Verdict, error) {
 	obj, exists := r.env.Agents.Get("", name)

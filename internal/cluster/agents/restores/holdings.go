@@ -32,7 +32,7 @@ func (r *review) writeHoldings(ctx context.Context) error {
 	}
 	for _, h := range r.runs {
 		if h.kept() {
-			now.Runs[h.name()] = fmt.Sprintf("%.250s", h.why)
+			now.Runs[h.name()] = fmt.Sprintf("%.500s", cmp.Or(h.undecided, h.why))
 		} else if h.verdict == agentapi.RunReleased {
 			now.Runs[h.name()] = cmp.Or(now.Runs[h.name()], "it is stopping")
 		}

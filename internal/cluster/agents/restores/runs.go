@@ -25,6 +25,7 @@ type run struct {
 	queued    bool          // its ordered set creates the member only after another has started
 	verdict   agentapi.RunVerdict
 	why       string // the reason why the run is kept
+	undecided string // why only an order may stop it, or ""
 }
 
 // kept reports whether the run continues without a binding.
@@ -44,6 +45,9 @@ func (r *review) judgeRun(ctx context.Context, h *run) (_ agentapi.RunVerdict, e
 		return "", err
 	}
 	next, err := r.successorOf(ctx, h)
+	if err == nil {
+		h.undecided, err = r.runAwaitsOrder(ctx, h, next)
+	}
 	switch {
 	case err != nil:
 		return "", err
@@ -132,7 +136,7 @@ func (r *review) judgeUncreated(ctx context.Context, h *run) (agentapi.RunVerdic
 func (r *review) judgeSurplus(ctx context.Context, h *run) (_ agentapi.RunVerdict, err error) {
 	h.why = "it stops after the agents' timeout"
 	switch {
-	case h.set != nil && h.needs.Data.Keep && !r.restore.Settled():
+	case h.undecided != "", h.set != nil && h.needs.Data.Keep && !r.restore.Settled():
 		return agentapi.RunAwaited, nil
 	case h.report.Unneeded < r.Timeout || (h.set != nil && !r.restore.Settled()):
 		return "", nil

@@ -50,7 +50,7 @@ func (s *Server) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, erro
 	if name := call.Object.GetName(); id.Resource != s.Resource || id.Name != name {
 		return nil, apierrors.NewForbidden(s.Kind.GroupResource(), name, errors.New("only its own agent may report its runs"))
 	}
-	r := &review{Server: s, id: id, bound: map[string]*unit{}}
+	r := &review{Server: s, id: id, bound: map[string]*unit{}, exclusive: map[string]string{}}
 	if err := r.decode(ctx, call.Body); err != nil {
 		return nil, apierrors.NewBadRequest("want a report of runs in JSON: " + err.Error())
 	}
@@ -73,6 +73,9 @@ type review struct {
 	restore  *lastingdata.Restore
 	runs     []*run
 	bound    map[string]*unit // the stored units of this machine, by binding
+
+	undecided int               // the starts that wait for an order
+	exclusive map[string]string // the results of exclusiveWait, by namespace
 }
 
 func (r *review) decode(ctx context.Context, body []byte) error {
@@ -83,6 +86,9 @@ func (r *review) decode(ctx context.Context, body []byte) error {
 	q := &r.request
 	if len(q.Held) > agentapi.MaxHeldRuns || len(q.InUse) > agentapi.MaxReportedData || slices.ContainsFunc(q.InUse, tooLong) {
 		return fmt.Errorf("it may have %d runs, and the names of %d directories", agentapi.MaxHeldRuns, agentapi.MaxReportedData)
+	}
+	if len(q.Results) > agentapi.MaxResults {
+		return fmt.Errorf("it may have %d results", agentapi.MaxResults)
 	}
 	for _, held := range r.request.Held {
 		k := r.kinds[held.Resource]
@@ -104,6 +110,12 @@ func (r *review) decode(ctx context.Context, body []byte) error {
 func (r *review) decide(ctx context.Context) (err error) {
 	r.response = agentapi.RunsResponse{Runs: map[string]agentapi.RunVerdict{}, Starts: map[string]agentapi.StartVerdict{}}
 	if r.restore, err = r.records.ReadRestore(ctx); err != nil {
+		return err
+	}
+	if len(r.request.Results) > 0 {
+		for i := range r.request.Results {
+			err = errors.Join(err, r.adoptResult(ctx, &r.request.Results[i]))
+		}
 		return err
 	}
 	if err := r.records.NoteInUse(ctx, r.restore, r.id.Name, r.request.InUse); err != nil {
@@ -132,6 +144,8 @@ func (r *review) decide(ctx context.Context) (err error) {
 	for _, h := range r.runs {
 		r.response.Runs[h.binding()] = h.verdict
 	}
+	proceeds := func(h *run) bool { return !h.kept() || h.undecided == "" }
+	r.response.Undecided = r.undecided == len(r.request.Waiting) && len(r.request.Claimed) == 0 && !slices.ContainsFunc(r.runs, proceeds)
 	return r.writeHoldings(ctx)
 }
 

@@ -20,6 +20,14 @@ func (r *review) judgeStart(ctx context.Context, u *unit, w agentapi.WaitingStar
 	if w.Prepares || r.restore.Cluster() == 0 {
 		return v, nil
 	}
+	if w.Admitted {
+		if v.Wait, err = r.holdsBack(ctx, u); v.Wait == "" && err == nil {
+			if v.Wait, err = r.awaitsOrder(ctx, u, w.Writer); v.Wait != "" {
+				r.undecided++
+			}
+		}
+		return v, err
+	}
 	obstacles := r.obstacles(u)
 	if v.Wait, err = r.whyWait(ctx, u, w, obstacles); err != nil {
 		return v, err
@@ -108,7 +116,7 @@ const (
 func (h *run) cost(u *unit) int {
 	replaceable := h.set != nil && !h.ordered() && h.claim() == ""
 	switch {
-	case !replaceable || h.verdict == agentapi.RunAwaited:
+	case !replaceable || h.undecided != "" || h.verdict == agentapi.RunAwaited:
 		return protected
 	case u.inSetOf(h.unit):
 		return sameSet
@@ -119,16 +127,33 @@ func (h *run) cost(u *unit) int {
 // holdsBack returns why the API would deny a unit's start, or "".
 func (r *review) holdsBack(ctx context.Context, u *unit) (string, error) {
 	why, err := u.kind.HoldsBack(ctx, r.restore, u.Instance)
+	if why == "" && err == nil {
+		why, err = r.AwaitsResults(ctx, u.kind.Keeper, u.Instance)
+	}
 	if why != "" || err != nil || u.status.Policy.OnLost != agent.Exclusive {
 		return why, err
 	}
-	return r.exclusiveWait(ctx, u.GetNamespace())
+	why, known := r.exclusive[u.GetNamespace()]
+	if !known {
+		why, err = r.exclusiveWait(ctx, u.GetNamespace())
+		r.exclusive[u.GetNamespace()] = why
+	}
+	return why, err
 }
 
 // whyWait returns "" if a unit may start now. It has then taken the turns that this needs.
 func (r *review) whyWait(ctx context.Context, u *unit, w agentapi.WaitingStart, obstacles []*run) (string, error) {
 	if why, err := r.holdsBack(ctx, u); why != "" || err != nil {
 		return why, err
+	}
+	for _, h := range obstacles { // before any run is made to yield
+		if !u.replaces(h.unit) {
+			continue
+		}
+		if why, err := r.replacementAwaitsOrder(ctx, u, h); why != "" || err != nil {
+			r.undecided++
+			return why, err
+		}
 	}
 	var replaced *run
 	for _, h := range obstacles {
@@ -190,10 +215,11 @@ func (r *review) awaitsRollout(ctx context.Context, u *unit, replaced *run) (why
 // yields reports whether a run stops for a unit that does not replace it. Units that have swapped machines or devices since the backup
 // would wait for each other forever, so after two timeouts it suffices that the run's own successor lacks nothing but capacity.
 func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Duration) (bool, error) {
-	if h.cost(u) != protected {
-		return true, nil
-	}
 	switch {
+	case h.undecided != "":
+		return false, nil
+	case h.cost(u) != protected:
+		return true, nil
 	case waited < 2*r.Timeout || h.verdict != agentapi.RunAwaited:
 		return false, nil
 	case h.queued && u.inSetOf(h.unit): // the run's member may be created only after u, which takes the turn in whyWait

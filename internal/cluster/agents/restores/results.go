@@ -1,0 +1,159 @@
+package restores
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
+	"github.com/keelson-dev/keelson/internal/unit/unitstate"
+	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
+)
+
+// AwaitsResults returns why a job may not start yet, or "". It may have ended after the backup, which only its agent knows.
+//
+// A job without Policy.MaxStarts also runs again if its agent is lost before it reports, so it waits for no other agent that stays silent.
+func (s *Server) AwaitsResults(ctx context.Context, k *lastingdata.Keeper, unit kind.Instance) (string, error) {
+	policy := k.Status(unit).Policy
+	isJob := policy.Restart != agent.Always && !k.ReplacedBySet(unit)
+	if s.RestoredCluster() == 0 || !isJob || k.Status(unit).Reason == unitstate.ReasonContinued {
+		return "", nil
+	}
+	restore, err := s.records.ReadRestore(ctx)
+	if err != nil {
+		return "", err
+	}
+	why := restore.WhyUnsettled(s.Timeout)
+	if restore.Settled() {
+		silent := restore.Unheard()
+		awaitsAll := policy.MaxStarts > 0 && len(silent) > 0
+		if !awaitsAll && !slices.Contains(silent, k.Status(unit).Agent) {
+			return "", nil
+		}
+		why = fmt.Sprintf("the control plane was restored, and the unit may have ended on an agent that has not reported since, "+
+			"such as %s: start those agents, or delete their objects", silent[0])
+	}
+	if restored, err := isRestored(ctx, restore, k, unit); !restored {
+		return "", err
+	}
+	return why, nil
+}
+
+// isRestored reports whether the backup has a unit, or the array that has created it.
+func isRestored(ctx context.Context, restore *lastingdata.Restore, k *lastingdata.Keeper, unit kind.Instance) (bool, error) {
+	if agentapi.InArray(unit.GetAnnotations()) {
+		return true, nil
+	}
+	return k.InBackup(ctx, restore, unit)
+}
+
+// adoptResult ends the job of a result, if a restore has lost that. A result that cannot be stored must not keep back the others.
+func (r *review) adoptResult(ctx context.Context, result *agentapi.Result) error {
+	k := r.kinds[result.Resource]
+	if k == nil || result.Name == "" || r.restore.Cluster() == 0 {
+		return nil
+	}
+	err := r.storeResult(ctx, k, result)
+	for tries := 1; apierrors.IsConflict(err) && tries < 5; tries++ { // the controllers are writing to the same objects
+		err = r.storeResult(ctx, k, result)
+	}
+	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
+		return nil
+	}
+	return client.IgnoreNotFound(err)
+}
+
+func (r *review) storeResult(ctx context.Context, k *unitKind, result *agentapi.Result) error {
+	u, err := k.get(ctx, result.Namespace, result.Name)
+	if err != nil {
+		return err
+	}
+	// An array creates an index again with another UID. Its own UID is known to many agents, so that counts only until they have reported.
+	byIndex := result.Array != "" && r.restore.Awaits(r.id.Name)
+	switch {
+	case u == nil && byIndex:
+		return r.recordIndex(ctx, k, result)
+	case u == nil || u.status.Ended():
+		return nil
+	case u.GetUID() != result.UID && (!byIndex || u.setUID() != result.Array):
+		return nil
+	}
+	if restored, err := isRestored(ctx, r.restore, k.Keeper, u.Instance); !restored || k.ReplacedBySet(u.Instance) {
+		return err
+	}
+
+	ended, err := k.withResult(ctx, u.Instance, result)
+	if err != nil {
+		return err
+	}
+	reported := *k.Status(ended)
+	reported.Agent, reported.StartedGeneration = r.id.Name, min(reported.StartedGeneration, u.GetGeneration())
+	event := unitstatus.AdoptResult{Result: &reported, Retry: u.needs.Retry}
+	runsAgain := unitstatus.MayRun(u.status) && !r.restore.Follows(u.status.Fence)
+	if !r.restore.Follows(reported.Fence) || runsAgain || !event.Applies(u.status) {
+		return nil
+	}
+
+	// The application's own fields are a part of the result.
+	next := k.Units.Copy(u.Instance)
+	statusOf(next).Set(statusOf(ended))
+	*k.Status(next) = *u.status
+	return k.Send(ctx, r.Client, next, event)
+}
+
+// recordIndex stores the result of an index that has no unit.
+func (r *review) recordIndex(ctx context.Context, k *unitKind, result *agentapi.Result) error {
+	set, err := k.ReadSet(ctx, result.Namespace, agentapi.SetOfName(result.Name), result.Array)
+	if set == nil {
+		return err
+	}
+	ended, err := k.withResult(ctx, nil, result)
+	if err != nil {
+		return err
+	}
+	s := k.Status(ended)
+	if event := (unitstatus.AdoptResult{Result: s, Retry: k.Sets.TemplateNeeds(set).Retry}); !event.Final() || !r.restore.Follows(s.Fence) {
+		return nil
+	}
+	return unitset.RecordResult(ctx, r.Client, k.Sets.Kind(), set, result.Name, s.Phase == agent.Succeeded)
+}
+
+// withResult returns a unit with the status of a result, in the storage version. A conversion may need stored, which can be nil.
+func (k *unitKind) withResult(ctx context.Context, stored kind.Instance, result *agentapi.Result) (kind.Instance, error) {
+	version := k.versions[result.APIVersion]
+	if version == nil {
+		return nil, apierrors.NewBadRequest("the result has an unknown version")
+	}
+	obj := version.New()
+	if stored != nil {
+		converted, err := version.FromStored(ctx, []kind.Instance{stored})
+		if err != nil {
+			return nil, apierrors.NewBadRequest(err.Error())
+		}
+		obj = version.Copy(converted[0])
+	}
+
+	statusOf(obj).SetZero()
+	err := json.Unmarshal(result.Status, statusOf(obj).Addr().Interface())
+	if err == nil {
+		obj, err = version.ToStored(ctx, obj)
+	}
+	if err != nil {
+		return nil, apierrors.NewBadRequest(err.Error())
+	}
+	return obj, nil
+}
+
+// statusOf returns a unit's whole status, of which agent.UnitStatus may be only a part.
+func statusOf(unit kind.Instance) reflect.Value {
+	return reflect.ValueOf(unit).Elem().FieldByName("Status")
+}

@@ -1,0 +1,59 @@
+package unitset
+
+import (
+	"context"
+	"slices"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/workload/indexes"
+	"github.com/keelson-dev/keelson/internal/workload/rollout"
+)
+
+// OrdersTemplate reports whether a restored set has been told to give the data of a writer to the template with a hash. That is so if it
+// got the template, or was told to continue with it, after the writer was created.
+func OrdersTemplate(obj kind.Instance, hash string, writer *agentapi.DataWriter) (bool, error) {
+	set, err := decode(obj)
+	if err != nil || hash == writer.Template {
+		return err == nil, err
+	}
+	s := recordRevision(set)
+	if hash == latestOf(&s).Hash {
+		unrecorded := s.Revision != set.Status.Revision      // the template has only just been applied
+		leavesStable := stableOf(&s).Hash == writer.Template // whose units can also be created during the rollout
+		if unrecorded || leavesStable || agentapi.TimeOf(obj, agentapi.ContinuedAnnotation).After(writer.Created) {
+			return true, nil
+		}
+	}
+	return slices.ContainsFunc(s.History, func(r revision) bool {
+		return r.Hash == hash && r.StartedAt != nil && r.StartedAt.After(writer.Created)
+	}), nil
+}
+
+// RecordResult adds the index of a unit that a restore has lost to the record of its array, unless that has the index. It fails if the
+// array has changed meanwhile.
+func RecordResult(ctx context.Context, c client.Client, sets *kind.Kind, obj kind.Instance, unitName string, succeeded bool) error {
+	index := rollout.Ordinal(obj.GetName(), unitName)
+	if !isArray(obj) || index < 0 || index >= int(*completionsOf(obj)) {
+		return nil
+	}
+	obj = sets.Copy(obj)
+	field, completions := fieldOf[*agent.ArrayStatus](obj, "Status", "Array"), int(*completionsOf(obj))
+	if *field == nil {
+		*field = &agent.ArrayStatus{}
+	}
+	s := *field
+	r := record{succeeded: indexes.Parse(s.SucceededIndexes, completions), failed: indexes.Parse(s.FailedIndexes, completions)}
+	switch {
+	case r.has(index):
+		return nil
+	case succeeded:
+		s.Succeeded, s.SucceededIndexes = s.Succeeded+1, r.succeeded.Union(indexes.Of(index)).String()
+	default:
+		s.Failed, s.FailedIndexes = s.Failed+1, r.failed.Union(indexes.Of(index)).String()
+	}
+	_, err := client.For(c, kind.Untyped(sets)).UpdateStatus(ctx, obj)
+	return err
+}
