@@ -99,7 +99,7 @@ func (f *fleet) checkDataRecovers() {
 		if err := errors.Join(f.agentsReady(ctx), f.schedulerRuns(ctx)); err != nil {
 			return err
 		}
-		return errors.Join(f.helpUnits(ctx), f.databaseIsComplete(ctx), f.phasesMatch(ctx), f.data.runsAreCurrent())
+		return errors.Join(f.goBack(ctx), f.helpUnits(ctx), f.databaseIsComplete(ctx), f.phasesMatch(ctx), f.data.runsAreCurrent())
 	}
 	// The members of a lost machine wait for each other.
 	f.eventually("all units recover", settleBound+2*giveUpAfter, recovered)

@@ -118,6 +118,9 @@ type fleet struct {
 	fullMember bool
 	powerCuts  atomic.Int32 // of members
 
+	restored   restoreHistory
+	wentBackIn int64 // the era of the latest goBack that has succeeded
+
 	backupLacksEphemeral bool
 	mustRejoin           atomic.Bool // such a backup was restored, after which that agent gets ErrRemoved once
 

@@ -220,6 +220,9 @@ func (f *fleet) addMembers() {
 func (f *fleet) takeBackup() {
 	f.data.backupBegins()
 	f.eventually("a backup is taken", startBound, func(ctx context.Context) error {
+		if err := f.noteVersions(ctx); err != nil {
+			return err
+		}
 		var file bytes.Buffer
 		f.backupLacksEphemeral = f.lacksEphemeralAgent(ctx)
 		err := f.servers[0].running.Load().plane.Backup(ctx, &file, controlplane.BackupOptions{})

@@ -81,6 +81,18 @@ var mutations = []mutation{
 		edits:   []edit{{"internal/cluster/agents/epoch.go", "r.evictExclusive(ctx, &last)", "ctx.Err()"}},
 	},
 	{
+		name:    "a restore repeats jobs",
+		test:    "TestData",
+		failure: jobRepeated,
+		edits:   []edit{{"internal/cluster/agents/restores/results.go", "if k == nil || ", "if true || k == nil || "}},
+	},
+	{
+		name:    "a timer takes a restored set back",
+		test:    "TestData",
+		failure: oldCodeRuns,
+		edits:   []edit{{"internal/cluster/agents/restores/orders.go", "case writer == nil || ", "case true || writer == nil || "}},
+	},
+	{
 		name:    "a unit starts before its predecessor has stopped",
 		test:    "TestAgents",
 		failure: "is overcommitted",

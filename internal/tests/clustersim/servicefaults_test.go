@@ -9,7 +9,6 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
 
 const (
@@ -177,23 +176,17 @@ func (s *service) restoreUnchanged() {
 	s.excused = func(q *request) bool { return q.began.Before(since) || !s.hadRunningUnit(q, s.triggeredAt) }
 	for _, a := range s.apps {
 		if a.has("array") && a.has("data") {
-			s.users.Go(func() { s.giveUpRemovedData(a) })
+			s.users.Go(func() { s.giveUpUnownedData(a) })
 		}
 	}
 }
 
-// giveUpRemovedData does what the manual asks of an operator, for the units of an array that have finished or begun since the backup.
-func (s *service) giveUpRemovedData(a *app) {
+// giveUpUnownedData does what the manual asks of an operator, for the units of an array that have begun since the backup.
+func (s *service) giveUpUnownedData(a *app) {
 	for c := s.client(); s.using.Err() == nil; sleep(s.using, 5*time.Second) {
 		units, _ := a.units(s.using, c) // it is repeated
 		for _, u := range units {
-			finished := s.record.find(func(in *instance) bool { return in.unit.UID == u.UID && in.stoppedWith(nil) })
-			data := u.Status.Data()
-			if data == nil {
-				continue
-			}
-			removed := data.Reason == unitstate.ReasonDataMissing && len(finished) > 0
-			if removed || strings.Contains(data.Unavailable, "data with the unit's name that nothing owns") {
+			if data := u.Status.Data(); data != nil && strings.Contains(data.Unavailable, "data with the unit's name that nothing owns") {
 				s.verdict.tellf(a, "give up the data of %s", u.Name)
 				_ = agent.GiveUpData(s.using, c, kindOf(u), u) // likewise
 			}
@@ -244,6 +237,7 @@ func (s *service) restoreAfterRollout() {
 		s.wait(s.span())
 	}
 	s.repair()
+	s.decideAfterRestore()
 }
 
 // restoreAfterClaim forgets a claim whose tenant has written data.

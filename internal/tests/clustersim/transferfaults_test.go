@@ -184,7 +184,7 @@ func (x *transfers) restoreOnly() {
 	x.restore()
 }
 
-// restoreAndApply follows the manual, which has the operator apply the manifests at once.
+// restoreAndApply follows the manual, which has the operator apply the current manifests.
 func (x *transfers) restoreAndApply() {
 	if x.restoreOnly(); x.ctx.Err() == nil {
 		x.eventually("the manifests are applied", startBound, x.applyManifests)

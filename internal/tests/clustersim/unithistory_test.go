@@ -51,6 +51,9 @@ type unitRun struct {
 	ended   bool
 	final   bool // it has returned by itself, and is not to be restarted
 	unsaved bool // it has ended on a full disk, so only its process and the control plane can know that
+
+	endedAt time.Time
+	endedIn int64 // the era of the history
 }
 
 type bindingKey struct {
@@ -284,6 +287,7 @@ func (h *unitHistory) end(r *unitRun, err error) {
 	defer h.mu.Unlock()
 	cause, restart := context.Cause(r.ctx), r.unit.Status.Policy.Restart
 	r.ended, r.final = true, cause == nil && !r.warned.Load() && (restart == "" || (restart == agent.OnFailure && err == nil))
+	r.endedAt, r.endedIn = time.Now(), h.era
 	r.unsaved = r.process.machine.fullSince.Load() != nil
 	h.sim.notef("%s has run %s: error: %v, interruption: %v", r.process.name, r.unit.Name, err, cause)
 	if cause != nil {
@@ -331,7 +335,7 @@ func (h *unitHistory) checkEarlierRuns(r *unitRun) {
 		if policy.OnLost == agent.Exclusive && was.Status.Fence >= u.Status.Fence && !sameBinding {
 			h.sim.failf("the fence does not rise from the run of %s to that of %s", describe(was), describe(u))
 		}
-		if eraOf(was) != eraOf(u) {
+		if eraOf(was) != eraOf(u) { // see checkNotRepeated
 			continue
 		}
 		starts++

@@ -85,6 +85,7 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 		f.failf("%s cannot use its directory: %v", describe(t.Unit), err)
 	}
 	f.takeToken(r, t)
+	f.checkAfterRestore(r, t.DataDir)
 	f.history.begin(r)
 	defer func() { f.history.end(r, err) }()
 	f.groups.begin(r)
