@@ -52,7 +52,8 @@ func (b *binding) resultOf(o *outcome) *agentapi.Result {
 		unit = *own
 	}
 	ended, inArray := o.Phase == Succeeded || o.Phase == Failed, agentapi.InArray(unit.GetAnnotations())
-	if !ended || undecodable.Is(unit) || (inSet(unit) && !inArray) {
+	isJob := !inSet(unit) || inArray
+	if !ended || !isJob || undecodable.Is(unit) {
 		return nil
 	}
 

@@ -103,7 +103,8 @@ func (f *fleet) checkNotRepeated(r *unitRun) {
 			last = other
 		}
 	}
-	if last == nil || !last.final || eraOf(last.unit) == eraOf(u) || u.Status.Starts > last.unit.Status.Starts+1 {
+	hasResult := last != nil && last.final && u.Status.Starts <= last.unit.Status.Starts+1
+	if !hasResult || eraOf(last.unit) == eraOf(u) {
 		return
 	}
 
@@ -121,7 +122,8 @@ func (f *fleet) checkNotRepeated(r *unitRun) {
 		return online && other.began.After(last.endedAt) && time.Since(other.began) > reportTime
 	})
 	awaited := endedBefore && (u.Status.Policy.MaxStarts > 0 || m == r.process.machine)
-	if awaited || (connected && !h.faultyUntil.After(last.endedAt)) || (connected && endedBefore) {
+	reported := connected && (endedBefore || !h.faultyUntil.After(last.endedAt))
+	if awaited || reported {
 		f.failf("%s: %s after %s", jobRepeated, describe(u), describe(last.unit))
 	}
 }
