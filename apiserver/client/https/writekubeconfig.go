@@ -5,14 +5,15 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
-	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -20,16 +21,16 @@ import (
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
-// writtenExtension is the name of a cluster's extension that tells whether the user has changed its server. It has a digest of the URL,
-// which a search and replace leaves alone.
+// writtenExtension is the name of a cluster's extension that tells whether the user has changed its server, or copied it from another
+// file. It has digests of the URL and the path, which a search and replace leaves alone.
 const writtenExtension = "keelson.dev/written"
 
 // Write creates a kubeconfig that only its owner can read, or updates one that it has written for the same user. It keeps what the user
 // has changed: other entries and fields, comments, the server's URL, and the file's mode, owner and group. It follows links, and is atomic
 // unless the file must be written in place, as when it is mounted into a container.
 //
-// It returns an error for any other file that is not empty. That includes one with another CA, unless its server is on this machine or
-// has the host of Server, as after a start with new data.
+// If it has written this file for another CA at the same URL, as before a start with new data, it replaces that. The entries of any other
+// cluster of Keelson on this machine, or on the host of Server, stay under a new name. Any other file that is not empty is an error.
 func (k Kubeconfig) Write(path string) error {
 	k.Name = cmp.Or(k.Name, defaultName)
 	fresh, err := k.Encode()
@@ -44,11 +45,16 @@ func (k Kubeconfig) Write(path string) error {
 	if err != nil {
 		return fmt.Errorf("kubeconfig: %w", err)
 	}
+	absolute, err := filepath.Abs(path)
+	if err != nil {
+		return fmt.Errorf("kubeconfig: %w", err)
+	}
+	content := fresh
 	if len(bytes.TrimSpace(old)) > 0 {
-		fresh = old
+		content = old
 	}
 
-	data, err := k.update(fresh)
+	data, err := k.update(content, fresh, absolute)
 	if err != nil {
 		return fmt.Errorf("the file %s is left unchanged, because %w: name another file, or remove this one", path, err)
 	}
@@ -62,7 +68,8 @@ func (k Kubeconfig) Write(path string) error {
 }
 
 // update returns a file's content with k in the entries that are its own. It edits the syntax tree, which keeps everything else.
-func (k Kubeconfig) update(data []byte) ([]byte, error) {
+// fresh is the result of Encode, and path the file's absolute path.
+func (k Kubeconfig) update(data, fresh []byte, path string) ([]byte, error) {
 	var document yaml.Node
 	text, err := yamlfile.Text(data)
 	if err == nil {
@@ -73,20 +80,12 @@ func (k Kubeconfig) update(data []byte) ([]byte, error) {
 	}
 
 	root := mapping{document.Content[0]}
-	var own []entries
-	for _, context := range root.list("contexts") {
-		e := entries{name: context.text("name"), context: context.child("context")}
-		e.cluster = root.entry("clusters", e.context.text("cluster")).child("cluster")
-		e.user = root.entry("users", e.context.text("user")).child("user")
-		if k.owns(e) {
-			own = append(own, e)
-		}
-	}
-	if len(own) == 0 {
-		return nil, errors.New("it was not written for this cluster and user")
+	own, err := k.claim(root, fresh, path)
+	if err != nil {
+		return nil, err
 	}
 	for _, e := range own {
-		k.updateCluster(e)
+		k.updateCluster(e, path)
 		e.user.setData("client-certificate-data", k.CertData)
 		e.user.setData("client-key-data", k.KeyData)
 		e.user.setText("token", k.Token)
@@ -110,33 +109,103 @@ type entries struct {
 	context, cluster, user mapping
 }
 
-// owns reports whether entries hold an earlier version of k. Certificates identify them even if the user has renamed them.
-func (k Kubeconfig) owns(e entries) bool {
-	if e.cluster.Node == nil || e.user.Node == nil {
-		return false
+func entriesOf(root mapping) (all []entries) {
+	for _, context := range root.list("contexts") {
+		e := entries{name: context.text("name"), context: context.child("context")}
+		e.cluster = root.entry("clusters", e.context.text("cluster")).child("cluster")
+		e.user = root.entry("users", e.context.text("user")).child("user")
+		if e.cluster.Node != nil && e.user.Node != nil {
+			all = append(all, e)
+		}
 	}
-	user := commonName(k.CertData)
-	if commonName(e.user.data("client-certificate-data")) != user || (user == "" && e.context.text("user") != k.Name) {
-		return false
-	}
-	if shareCA(e.cluster.data("certificate-authority-data"), k.CAData) {
-		return true
-	}
-	host := hostOf(e.cluster.text("server"))
-	isLocal := host == "localhost" || net.ParseIP(host).IsLoopback()
-	return e.context.text("cluster") == k.Name && (isLocal || host == hostOf(k.Server))
+	return all
 }
 
-func (k Kubeconfig) updateCluster(e entries) {
+func (e entries) ca() []byte { return e.cluster.data("certificate-authority-data") }
+
+// written returns a digest of writtenExtension, or "".
+func (e entries) written(field string) string {
+	return e.cluster.entry("extensions", writtenExtension).child("extension").text(field)
+}
+
+// claim returns the entries that are to hold k. Certificates identify its earlier versions even if the user has renamed them.
+func (k Kubeconfig) claim(root mapping, fresh []byte, path string) (own []entries, _ error) {
+	var predecessor *entries
+	switches := false // the current context is that of another cluster's server
+	for _, e := range entriesOf(root) {
+		user := commonName(k.CertData)
+		sameUser := commonName(e.user.data("client-certificate-data")) == user && (user != "" || e.context.text("user") == k.Name)
+		host := hostOf(e.cluster.text("server"))
+		isNear := host == "localhost" || net.ParseIP(host).IsLoopback() || host == hostOf(k.Server)
+		switch {
+		case !sameUser:
+		case shareCA(e.ca(), k.CAData):
+			own = append(own, e)
+		case isNear:
+			switches = switches || (e.name == root.text("current-context") && e.written("file") == digest(path))
+			if e.context.text("cluster") == k.Name {
+				predecessor = &e
+			}
+		}
+	}
+
+	switch {
+	case len(own) > 0:
+		if switches {
+			root.setText("current-context", own[0].name)
+		}
+		return own, nil
+	case predecessor == nil:
+		return nil, errors.New("it was not written for this cluster and user")
+	}
+	// That cluster has lost its address to this one, and its server would write the file again. A copy or a tunnel shows neither.
+	server := predecessor.cluster.text("server")
+	isGone := server == k.Server && predecessor.written("server") == digest(server) && predecessor.written("file") == digest(path)
+	hasNoCA := len(predecessor.ca()) == 0 && len(k.CAData) == 0 // so nothing tells them apart
+	if isGone || hasNoCA {
+		return []entries{*predecessor}, nil
+	}
+	return k.addBeside(root, fresh, k.Name+"-"+strings.TrimPrefix(digest(string(predecessor.ca())), "sha256:"))
+}
+
+// addBeside adds the entries of fresh, and makes them current. Those that have had their name get another.
+func (k Kubeconfig) addBeside(root mapping, fresh []byte, other string) ([]entries, error) {
+	var document yaml.Node
+	if err := yaml.Unmarshal(fresh, &document); err != nil {
+		return nil, err
+	}
+	added := mapping{document.Content[0]}
+
+	rename := func(m mapping, key string) {
+		if m.text(key) == k.Name {
+			m.setText(key, other)
+		}
+	}
+	for _, context := range root.list("contexts") {
+		rename(context.child("context"), "cluster")
+		rename(context.child("context"), "user")
+	}
+	for _, list := range []string{"clusters", "contexts", "users"} {
+		for _, item := range root.list(list) {
+			rename(item, "name")
+		}
+		items := root.value(list, yaml.SequenceNode) // the predecessor has an entry in each
+		items.Content = append(items.Content, added.entry(list, k.Name).Node)
+	}
+	root.setText("current-context", k.Name)
+	return entriesOf(added), nil
+}
+
+func (k Kubeconfig) updateCluster(e entries, path string) {
 	cluster := e.cluster
-	written := cluster.entry("extensions", writtenExtension).child("extension").text("server")
+	written := e.written("server")
 	edited := written != digest(cluster.text("server"))
 	if written == "" { // the entry is the user's copy, or from a release up to 896201d6
 		edited = e.context.text("cluster") != k.Name
 	}
-	if !edited || !shareCA(cluster.data("certificate-authority-data"), k.CAData) {
+	if !edited || !shareCA(e.ca(), k.CAData) {
 		cluster.setText("server", k.Server)
-		cluster.setExtension(writtenExtension, map[string]string{"server": digest(k.Server)})
+		cluster.setExtension(writtenExtension, map[string]string{"server": digest(k.Server), "file": digest(path)})
 		if k.ServerName != "" {
 			cluster.setText("tls-server-name", k.ServerName)
 		}
@@ -149,7 +218,7 @@ func (k Kubeconfig) updateCluster(e entries) {
 	cluster.setExtension(serversExtension, servers)
 }
 
-func digest(server string) string { return fmt.Sprintf("sha256:%.8x", sha256.Sum256([]byte(server))) }
+func digest(text string) string { return fmt.Sprintf("sha256:%.8x", sha256.Sum256([]byte(text))) }
 
 func hostOf(server string) string {
 	if u, err := url.Parse(server); err == nil {
@@ -166,99 +235,4 @@ func commonName(certificate []byte) string {
 		}
 	}
 	return ""
-}
-
-// mapping is a YAML mapping. An absent one has no Node, and can only be read.
-type mapping struct{ *yaml.Node }
-
-// index returns the position of a key's value in Content, or -1.
-func (m mapping) index(key string) int {
-	for i := 0; m.Node != nil && m.Kind == yaml.MappingNode && i < len(m.Content); i += 2 {
-		if m.Content[i].Value == key {
-			return i + 1
-		}
-	}
-	return -1
-}
-
-// value returns nil unless the key has a value of that kind.
-func (m mapping) value(key string, kind yaml.Kind) *yaml.Node {
-	if i := m.index(key); i >= 0 && m.Content[i].Kind == kind {
-		return m.Content[i]
-	}
-	return nil
-}
-
-func (m mapping) child(key string) mapping { return mapping{m.value(key, yaml.MappingNode)} }
-
-func (m mapping) text(key string) string {
-	if value := m.value(key, yaml.ScalarNode); value != nil {
-		return value.Value
-	}
-	return ""
-}
-
-func (m mapping) data(key string) []byte {
-	data, _ := base64.StdEncoding.DecodeString(m.text(key)) // what is invalid matches nothing
-	return data
-}
-
-func (m mapping) list(key string) (items []mapping) {
-	if list := m.value(key, yaml.SequenceNode); list != nil {
-		for _, item := range list.Content {
-			items = append(items, mapping{item})
-		}
-	}
-	return items
-}
-
-// entry returns the item of a list that has a name.
-func (m mapping) entry(list, name string) mapping {
-	for _, item := range m.list(list) {
-		if item.text("name") == name {
-			return item
-		}
-	}
-	return mapping{}
-}
-
-// set removes the key if value is nil.
-func (m mapping) set(key string, value *yaml.Node) {
-	switch i := m.index(key); {
-	case i >= 0 && value == nil:
-		m.Content = slices.Delete(m.Content, i-1, i+1)
-	case i >= 0:
-		m.Content[i] = value
-	case value != nil:
-		m.Content = append(m.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, value)
-	}
-}
-
-// setText removes the key if text is empty.
-func (m mapping) setText(key, text string) {
-	if text == "" {
-		m.set(key, nil)
-		return
-	}
-	value := cmp.Or(m.value(key, yaml.ScalarNode), new(yaml.Node)) // the old node has the comments
-	value.SetString(text)
-	m.set(key, value)
-}
-
-func (m mapping) setData(key string, data []byte) {
-	m.setText(key, base64.StdEncoding.EncodeToString(data))
-}
-
-// setExtension removes the extension if value is nil.
-func (m mapping) setExtension(name string, value any) {
-	list := cmp.Or(m.value("extensions", yaml.SequenceNode), &yaml.Node{Kind: yaml.SequenceNode})
-	list.Content = slices.DeleteFunc(list.Content, func(item *yaml.Node) bool { return mapping{item}.text("name") == name })
-	if value != nil {
-		item := new(yaml.Node)
-		_ = item.Encode(map[string]any{"name": name, "extension": value}) // it has only strings
-		list.Content = append(list.Content, item)
-	}
-	if len(list.Content) > 0 || m.index("extensions") >= 0 {
-		m.set("extensions", list)
-	}
 }

@@ -1,6 +1,7 @@
 package https_test
 
 import (
+	"encoding/base64"
 	"os"
 	"path/filepath"
 	"strings"
@@ -66,6 +67,34 @@ func TestWriteReplacesOnlyItsOwnKubeconfig(t *testing.T) {
 			require.Equal(t, https.Config{Server: want.Server, CAData: want.CAData, CertData: want.CertData, KeyData: want.KeyData}, got)
 		})
 	}
+}
+
+func TestWriteKeepsAnotherLocalCluster(t *testing.T) {
+	const here, beside = "https://127.0.0.1:1", "https://127.0.0.1:2"
+	dir := t.TempDir()
+	write := func(k https.Kubeconfig, name string) string {
+		path := filepath.Join(dir, name)
+		require.NoError(t, k.Write(path))
+		current, err := https.LoadKubeconfig(path)
+		require.NoError(t, err)
+		require.Equal(t, https.Config{Server: k.Server, CAData: k.CAData, CertData: k.CertData, KeyData: k.KeyData}, current)
+		data, err := os.ReadFile(path)
+		require.NoError(t, err)
+		return string(data)
+	}
+	keyOf := func(k https.Kubeconfig) string { return base64.StdEncoding.EncodeToString(k.KeyData) }
+	first, second, again := newIssuer(t)("admin", here), newIssuer(t)("admin", beside), newIssuer(t)("admin", here)
+
+	original := write(first, "shared")
+	require.Contains(t, write(second, "shared"), keyOf(first))
+	require.Contains(t, write(first, "shared"), keyOf(second))
+	require.Equal(t, 2, strings.Count(write(second, "shared"), "client-key-data"))
+
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "copied"), []byte(original), 0o600))
+	require.Contains(t, write(again, "copied"), keyOf(first), "it may be reached through a tunnel")
+
+	write(first, "restarted")
+	require.NotContains(t, write(again, "restarted"), keyOf(first), "a server in memory must not grow the file")
 }
 
 func TestWriteKeepsEdits(t *testing.T) {
