@@ -154,7 +154,7 @@ func TestMasksOfAChangingSecretAreBounded(t *testing.T) {
 		spec := outliving(s.script("sleep 1000"))
 		spec.Needs.Secrets, spec.Container.Secrets = []string{"login"}, []container.Secret{{Name: "login", Path: "/secret"}}
 		for i := range 6 {
-			s.setLogin(map[string]string{"password": fmt.Sprint("version-", i, "\n", strings.Repeat("x", 400<<10))})
+			s.setLogin(map[string]string{"password": fmt.Sprint("version-", i, "\n", strings.Repeat("x", 400<<10)), "debug": "1"})
 			if i == 0 {
 				s.submit("j", spec)
 			}

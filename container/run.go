@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -21,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/mask"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
@@ -124,11 +126,8 @@ func (r *run) insist(ctx context.Context, limit time.Duration, step func(context
 // adopt finds the container that an earlier process has created.
 func (r *run) adopt(ctx context.Context) error {
 	r.state = r.loadState()
-	for _, secret := range r.state.Masks {
-		r.mask(string(secret))
-	}
-	for _, updates := range r.state.Updates {
-		for _, secret := range updates {
+	for _, secret := range slices.Concat(r.state.Masks, slices.Concat(slices.Collect(maps.Values(r.state.Updates))...)) {
+		if mask.Applies(string(secret)) { // as before the restart
 			r.mask(string(secret))
 		}
 	}

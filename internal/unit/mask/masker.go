@@ -30,6 +30,9 @@ type Masker struct {
 	masking bool // the last output was maskText
 }
 
+// Applies reports whether Update masks a value, which it does unless that is short.
+func Applies(value string) bool { return len(strings.TrimSpace(value)) >= minValueBytes }
+
 // Add masks a secret and each of its lines from now on.
 func (m *Masker) Add(secret string) {
 	if m.permanent == nil {
