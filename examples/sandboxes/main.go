@@ -23,7 +23,7 @@ var parts = app.Parts{
 	gateway.Define(sandboxes, route).ReadsSubset(kind.Secret, app.Subset{Namespace: namespace}).
 		Handle("PUT /pools/{pool}/claims/{id}", claim).Handle("DELETE /sandboxes/{name}", remove),
 	app.Role("sandbox-api").ForGroups("keelson:gateways").
-		CanAccess(pools, "keelson-claim", "create").CanAccess(sandboxes, "", "patch", "delete"),
+		CanAccess(pools, "keelson-claim", "create").CanAccess(sandboxes, "", "delete"),
 }
 
 func main() {
