@@ -1,6 +1,7 @@
 package managertest_test
 
 import (
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
