@@ -57,7 +57,7 @@ func TestProtectiveWaits(t *testing.T) {
 }
 
 func (w protectiveWait) check(t *testing.T, restartAt time.Duration) {
-	s := stage{ControlPlane: controllertest.New(t), t: t}
+	s := stage{ControlPlane: controllertest.New(t, controllertest.DisableAdmission("DefaultTolerations")), t: t}
 	stop := s.run(w.controllers)
 	defer func() { stop() }()
 	w.begin(s)
