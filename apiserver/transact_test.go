@@ -140,11 +140,12 @@ func TestTransactAllOrNothing(t *testing.T) {
 	require.True(t, apierrors.IsInvalid(err), "%v", err)
 
 	// All of it: a create, an update, one that changes nothing, a delete.
-	_, err = all.Create(t.Context(), newFleet("f", 1))
+	small, err := all.Create(t.Context(), newFleet("f", 1))
 	require.NoError(t, err)
 	_, err = maps.Create(t.Context(), config("old"))
 	require.NoError(t, err)
 	bigger := newFleet("f", 2)
+	bigger.ResourceVersion = small.ResourceVersion
 	out, err := client.Transact(t.Context(), c, maps.CreateRequest(config("a")), all.UpdateRequest(bigger), maps.UpdateRequest(had), maps.DeleteRequest("default", "old"))
 	require.NoError(t, err)
 	require.Equal(t, out[0].Object.GetResourceVersion(), out[1].Object.GetResourceVersion())
