@@ -148,6 +148,17 @@ func TestAStoredSetOfReplicasLosesDataOnlyByAnOrder(t *testing.T) {
 			s.await("RolloutComplete")
 		})
 	})
+	t.Run("rollout of all units at once", func(t *testing.T) {
+		withStoredSet(t, func(t *testing.T, s *storedSet) {
+			s.change(func(spec *setSpec) { spec.Template.Spec.Version = "2" })
+			s.requireDirs(2, 2)
+			for _, unit := range s.servers() {
+				s.deleteUnit(unit)
+			}
+			s.requireDirs(4, 2)
+			require.Equal(t, map[string]int{"2": 2}, s.tally(version))
+		})
+	})
 	t.Run("a template without data, and back", func(t *testing.T) {
 		withStoredSet(t, func(_ *testing.T, s *storedSet) {
 			s.change(func(spec *setSpec) { spec.Template.Spec.Needs.Data.Keep = false })

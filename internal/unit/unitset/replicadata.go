@@ -31,14 +31,14 @@ func disposable(set metav1.Object) bool {
 func (s *Sets) validateReplicaData(obj, old kind.Instance) field.ErrorList {
 	annotation := field.NewPath("metadata", "annotations").Key(agentapi.DisposableDataAnnotation)
 	value, annotated := obj.GetAnnotations()[agentapi.DisposableDataAnnotation]
-	alwaysKeeps := IsOrdered(obj) || IsPerAgent(obj) || isArray(obj)
+	alwaysKeeps := IsOrdered(obj) || IsPerAgent(obj)
 	isStored := old != nil && value != "" && old.GetAnnotations()[agentapi.DisposableDataAnnotation] == value
 	switch {
 	case isStored: // an earlier release has accepted any value, and the set stays editable
 	case annotated && !disposable(obj):
 		return field.ErrorList{field.Invalid(annotation, value, `must be "true"`)}
 	case annotated && alwaysKeeps:
-		const problem = "a set with ordered, perAgent or completions keeps its data: remove this annotation"
+		const problem = "a set with ordered or perAgent keeps its data: remove this annotation"
 		return field.ErrorList{field.Forbidden(annotation, problem)}
 	}
 
@@ -74,7 +74,8 @@ func (m *member) holdsPlace() bool { return m.ownsData && m.class == ended && m.
 
 // rollsOutByDeletion reports whether a user drives the rollout. A stable unit in place of a deleted one would have to be deleted again.
 func (r *replicas) rollsOutByDeletion() bool {
-	return !r.halted && slices.ContainsFunc(r.members, func(m *member) bool { return m.ownsData && !r.updated(m) })
+	ownsOldData := func(m *member) bool { return m.ownsData && !r.updated(m) }
+	return !r.halted && (r.stableKeepsData || slices.ContainsFunc(r.members, ownsOldData))
 }
 
 // spareOwnData completes the plan of a set whose replicas own data.
