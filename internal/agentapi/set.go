@@ -53,7 +53,8 @@ const (
 	// ContinueAnnotation holds the number of a revision whose rollout waits for no requests, silent agent, drain or end of an outage.
 	ContinueAnnotation = "agent.keelson.dev/continue-revision"
 
-	// DisposableDataAnnotation is "true" on a set whose idle replicas may lose their directories, as the spare units of a pool do.
+	// DisposableDataAnnotation is "true" on a set whose idle replicas may lose their directories, as the spare units of a pool do,
+	// or on an array whose successes may.
 	DisposableDataAnnotation = "agent.keelson.dev/disposable-data"
 )
 

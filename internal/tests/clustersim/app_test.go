@@ -171,9 +171,9 @@ func (a *app) wakePatience() time.Duration {
 	return 0
 }
 
-// disposesOfData reports whether a set has only replicas, and so may have data only if that is disposable.
+// disposesOfData reports whether a set removes units with their data, which it may only if that is disposable.
 func (a *app) disposesOfData() bool {
-	return a.has("data") && hasWord("singleton replicas gang", a.features[0])
+	return a.has("data") && hasWord("singleton replicas gang array", a.features[0])
 }
 
 func (a *app) create(ctx context.Context, c client.Client) (err error) {

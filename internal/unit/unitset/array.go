@@ -161,7 +161,7 @@ func (a *array) settle(reason string) {
 			a.archives = append(a.archives, m)
 		case isHeld(m.unit):
 			a.edits = append(a.edits, edit{member: m, release: true})
-		case m.deleted || a.stored.failed.Has(index) || slices.Contains(kept, m):
+		case m.deleted, a.stored.failed.Has(index), a.keepsData(m), slices.Contains(kept, m):
 		default:
 			a.retire(m)
 		}

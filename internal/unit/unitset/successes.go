@@ -43,9 +43,15 @@ func (a *array) awaitsArchive(m *member) bool {
 	return a.unitsAreArchived && m.is(unitstate.Succeeded) && !m.deleted && !Archived(m.unit)
 }
 
-// keepSuccesses returns the units that stay, and takes them out of the backlog. A unit with lasting data is removed, or it would keep that
-// data too.
+// keepsData reports whether a success stays until an order removes it, such as its expiry or the array's deletion.
+func (a *array) keepsData(m *member) bool {
+	return m.is(unitstate.Succeeded) && !m.deleted && m.status.Data() != nil && !disposable(a.set)
+}
+
+// keepSuccesses returns the units that stay, and takes them out of the backlog. It omits those for which keepsData holds. A unit with
+// disposable data is removed, or it would keep that data too.
 func (a *array) keepSuccesses() []*member {
+	a.backlog = slices.DeleteFunc(a.backlog, func(m *member) bool { return !isHeld(m.unit) && a.keepsData(m) })
 	kept := filter(a.backlog, func(m *member) bool {
 		tooOld := !a.unitsExpire && a.now.Sub(m.endedAt()) >= successLifetime
 		return m.is(unitstate.Succeeded) && !m.deleted && m.status.Data() == nil && !tooOld
