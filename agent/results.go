@@ -105,18 +105,18 @@ func (r *results) appendLine(line []byte) error {
 	if err != nil {
 		err = files.MkdirAll(r.path(""), 0o700)
 	} else if info.Size() >= maxResultsBytes {
-		err = os.Rename(latest, r.path(earlierResultsFile))
+		err = files.Rename(latest, r.path(earlierResultsFile))
 	}
 	if err != nil {
 		return err
 	}
 
-	f, err := os.OpenFile(latest, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	f, err := files.OpenFile(latest, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(append([]byte("\n"), line...)) // a line that a crash has cut off does not spoil the next
-	return errors.Join(err, f.Close())
+	return errors.Join(err, f.Sync(), f.Close())
 }
 
 // report returns nil once a restored cluster has been told all results. cluster is 0 if there was no restore.

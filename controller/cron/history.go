@@ -26,12 +26,14 @@ const (
 // pruneRetry is the pause before a run that was being archived is deleted again.
 const pruneRetry = 30 * time.Second
 
-// boundedAnnotation marks the runs to which the default limits apply. Those of release 896201d6 lack it, and were promised to stay.
-const boundedAnnotation = "cron.keelson.dev/bounded"
+// scheduledAnnotation has a run's time, by which a restored control plane recognizes it. The default limits apply only to runs that have it,
+// since those of release 896201d6 were promised to stay.
+const scheduledAnnotation = "cron.keelson.dev/scheduled-at"
 
-func markBounded(run kind.Instance) {
-	annotations := map[string]string{boundedAnnotation: "true"}
+func noteTime(run kind.Instance, due time.Time) {
+	annotations := map[string]string{}
 	maps.Copy(annotations, run.GetAnnotations())
+	annotations[scheduledAnnotation] = due.UTC().Format(time.RFC3339)
 	run.SetAnnotations(annotations)
 }
 
@@ -47,7 +49,7 @@ func (r *reconciler) prune(ctx context.Context, schedule kind.Instance) (pending
 			return runpolicy.Surplus(runs, limit, func(run kind.Instance) bool { return outcomeOf(run) == o }, oldestFirst)
 		}
 		counts := func(run kind.Instance) bool {
-			return outcomeOf(run) == o && run.GetAnnotations()[boundedAnnotation] != ""
+			return outcomeOf(run) == o && run.GetAnnotations()[scheduledAnnotation] != ""
 		}
 		return runpolicy.Surplus(runs, &byDefault, counts, oldestFirst)
 	}

@@ -123,7 +123,7 @@ func (r *reconciler) start(ctx context.Context, schedule kind.Instance, due time
 	if err != nil {
 		return err
 	}
-	markBounded(run)
+	noteTime(run, due)
 	writes := []*client.Request{client.For(r.client, kind.Untyped(r.runKind)).CreateRequest(run)}
 	for _, old := range replaced {
 		if old.GetDeletionTimestamp() == nil && len(writes) <= maxReplaced {

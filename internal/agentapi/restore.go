@@ -115,3 +115,6 @@ type StartVerdict struct {
 	// Addresses are those of the held run that still is this member of an ordered set. Its peers need them to become ready.
 	Addresses map[string]string `json:"addresses,omitempty"`
 }
+
+// ScheduledAnnotation has the time for which a schedule has created a run. Package cron sets it, and does not link this package.
+const ScheduledAnnotation = "cron.keelson.dev/scheduled-at"

@@ -48,9 +48,9 @@ func (r *Restore) FollowsTime(at time.Time) bool {
 	return r.epoch.Cluster != 0 && (r.epoch.At.IsZero() || at.Before(r.epoch.At))
 }
 
-// InBackup reports whether a unit was created before the restore. Unlike Follows, it is exact while the restore has yet to be noticed.
-func (d *Keeper) InBackup(ctx context.Context, r *Restore, unit kind.Instance) (bool, error) {
-	kv, found, err := d.Store.Get(ctx, []byte(path.Join("/registry", d.Units.Group, d.Units.Plural, unit.GetNamespace(), unit.GetName())))
+// InBackup reports whether an object was created before the restore. Unlike Follows, it is exact while the restore has yet to be noticed.
+func (d *Keeper) InBackup(ctx context.Context, r *Restore, k *kind.Kind, obj kind.Instance) (bool, error) {
+	kv, found, err := d.Store.Get(ctx, []byte(path.Join("/registry", k.Group, k.Plural, obj.GetNamespace(), obj.GetName())))
 	withinJump := cmp.Or(r.epoch.Revision, r.epoch.newest) - store.RestoreBump/2
 	return found && kv.CreateRevision < withinJump, err
 }

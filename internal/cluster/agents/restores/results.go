@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/unit/unitset"
@@ -48,12 +49,33 @@ func (s *Server) AwaitsResults(ctx context.Context, k *lastingdata.Keeper, unit 
 	return why, nil
 }
 
-// isRestored reports whether the backup has a unit, or the array that has created it.
+// isRestored reports whether a unit may have run before the restore: the backup has it or its array, or a schedule has created it again.
 func isRestored(ctx context.Context, restore *lastingdata.Restore, k *lastingdata.Keeper, unit kind.Instance) (bool, error) {
-	if agentapi.InArray(unit.GetAnnotations()) {
+	job, of, err := jobOf(ctx, k, unit)
+	switch {
+	case job == nil:
+		return false, err
+	case isRepeated(restore, job):
 		return true, nil
 	}
-	return k.InBackup(ctx, restore, unit)
+	return k.InBackup(ctx, restore, of, job)
+}
+
+// jobOf returns a unit's array, or else the unit, and its kind. It returns nil if the array is gone.
+func jobOf(ctx context.Context, k *lastingdata.Keeper, unit kind.Instance) (kind.Instance, *kind.Kind, error) {
+	if !k.InSet(unit) || !agentapi.InArray(unit.GetAnnotations()) {
+		return unit, k.Units, nil
+	}
+	owner := controller.OwnerOf(unit)
+	array, err := k.ReadSet(ctx, unit.GetNamespace(), owner.Name, owner.UID)
+	return array, k.Sets.Kind(), err
+}
+
+// isRepeated reports whether a unit or an array is a schedule's run for a time before the restore. Its name has that time, so the name
+// identifies the run although the UID is new.
+func isRepeated(restore *lastingdata.Restore, job kind.Instance) bool {
+	due := agentapi.TimeOf(job, agentapi.ScheduledAnnotation)
+	return !due.IsZero() && restore.FollowsTime(due)
 }
 
 // adoptResult ends the job of a result, if a restore has lost that. A result that cannot be stored must not keep back the others.
@@ -77,15 +99,19 @@ func (r *review) storeResult(ctx context.Context, k *unitKind, result *agentapi.
 	if err != nil {
 		return err
 	}
-	// An array creates an index again with another UID. Its own UID is known to many agents, so that counts only until they have reported.
-	byIndex := result.Array != "" && r.restore.Awaits(r.id.Name)
+	// An array or a schedule creates a unit again with another UID. Many agents know its name, so that counts only until they have reported.
+	byName := r.restore.Awaits(r.id.Name)
 	switch {
-	case u == nil && byIndex:
+	case u == nil && byName && result.Array != "":
 		return r.recordIndex(ctx, k, result)
 	case u == nil || u.status.Ended():
 		return nil
-	case u.GetUID() != result.UID && (!byIndex || u.setUID() != result.Array):
-		return nil
+	case u.GetUID() != result.UID:
+		job, _, err := jobOf(ctx, k.Keeper, u.Instance)
+		sameJob := job != nil && (job.GetUID() == result.Array || isRepeated(r.restore, job))
+		if !byName || !sameJob {
+			return err
+		}
 	}
 	if restored, err := isRestored(ctx, r.restore, k.Keeper, u.Instance); !restored || k.ReplacedBySet(u.Instance) {
 		return err
@@ -112,8 +138,11 @@ func (r *review) storeResult(ctx context.Context, k *unitKind, result *agentapi.
 
 // recordIndex stores the result of an index that has no unit.
 func (r *review) recordIndex(ctx context.Context, k *unitKind, result *agentapi.Result) error {
-	set, err := k.ReadSet(ctx, result.Namespace, agentapi.SetOfName(result.Name), result.Array)
-	if set == nil {
+	if k.Sets == nil {
+		return nil
+	}
+	set, err := client.For(k.Client, kind.Untyped(k.Sets.Kind())).Get(ctx, result.Namespace, agentapi.SetOfName(result.Name))
+	if err != nil || (set.GetUID() != result.Array && !isRepeated(r.restore, set)) {
 		return err
 	}
 	ended, err := k.withResult(ctx, nil, result)
