@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // exportData exports the job j.
@@ -84,4 +85,31 @@ func TestACopyOnTheNextMachineWithTheNameKeepsItsID(t *testing.T) {
 		f.expect("j@a new", "j@a 1", "j@a 2")
 		require.Len(t, f.dataRecords(), 1)
 	})
+}
+
+func TestNeitherAMoveNorAnExportStopsARunThatARestoreHolds(t *testing.T) {
+	testenv.Long(t)
+	for name, remedy := range map[string]string{"j": "data continue", "crew-0": "rollout continue"} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.writerHost("a")
+				f.submit("j", keeping(agent.Stay, 0))
+				f.changeCrew(func(s *agent.SetSpec[jobSpec]) { orderedWithData(s); s.Replicas = new(int32(1)) })
+				f.writerHost("b")
+				restore := f.backupForData()
+				require.NoError(t, f.edit(func(s *jobSpec) { s.Seconds = 1 }))
+				f.changeCrew(toVersion(1))
+				restore()
+				pass(5 * timeout)
+				f.takeHistory()
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				require.ErrorContains(t, errOf(f.move(ctx, moveOf(name, "b", "", nil))), remedy)
+				export := controlplane.DataExport{Kind: jobs.Kind(), Namespace: "default", Name: name, Stop: true}
+				require.ErrorContains(t, farmConfig().Agents[0].ExportData(ctx, f.cp.Client(), io.Discard, export), remedy)
+				require.Empty(t, f.takeHistory())
+			}, withGroupSets)
+		})
+	}
 }

@@ -134,6 +134,30 @@ func (f *farm) allowSleep(single bool) {
 	require.NoError(f.t, f.edit(func(s *jobSpec) { change(s); s.Needs.Suspended = false }))
 }
 
+func TestARestartAfterARestoreIsNoOrderToGoBack(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.writerHost("a")
+		f.changeCrew(func(s *agent.SetSpec[jobSpec]) { orderedWithData(s); s.Replicas = new(int32(1)) })
+		restore := f.backupForData()
+		f.changeCrew(toVersion(1))
+		require.Contains(t, f.takeHistory(), "+v1")
+
+		restore()
+		pass(2 * timeout)
+		f.changeCrew(func(s *agent.SetSpec[jobSpec]) {
+			s.Template.Metadata.Annotations = map[string]string{"kubectl.kubernetes.io/restartedAt": "now"}
+		})
+		pass(3 * timeout)
+		require.Empty(t, f.takeHistory())
+		f.requireRemedy("rollout continue")
+
+		f.continueOnLaterData(groupSets.Kind(), "crew")
+		pass(timeout)
+		require.Contains(t, f.takeHistory(), "+v0")
+	}, withGroupSets)
+}
+
 func TestASuspensionAfterARestoreIsNoOrderToGoBack(t *testing.T) {
 	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {

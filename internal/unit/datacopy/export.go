@@ -198,6 +198,9 @@ func (s *stopper) advance(ctx context.Context) (pending string, _ error) {
 	}
 	data := status.Data()
 	uses := data != nil && data.Generation == s.dir.Generation && agentapi.DataOwnerOf(owner.Resource, unit, data.Set) == owner
+	if uses && unitstatus.HeldByRestore(status) {
+		return "", errors.New(status.Message)
+	}
 	if !uses || !unitstatus.Is(status, unitstate.Started) || unit.GetDeletionTimestamp() != nil {
 		return pending, nil
 	}

@@ -19,9 +19,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
 
-// restartedAtAnnotation changes a template as "kubectl rollout restart" does.
-const restartedAtAnnotation = "kubectl.kubernetes.io/restartedAt"
-
 // Set restarts the units of a set that are not busy. That is a rollout, unless one would delete lasting data. The units then restart in
 // place: all of them get a proposal, and the set restarts them within its budget, whether or not the caller takes further steps.
 type Set struct {
@@ -31,7 +28,7 @@ type Set struct {
 	status   func(unit any) *agent.UnitStatus
 	key      controller.Key
 	began    time.Time
-	previous string // the template's restartedAtAnnotation
+	previous string // the template's unitset.RestartedAtAnnotation
 	inPlace  bool
 	left     []*Unit
 	begun    bool // the first of them has its proposal
@@ -59,7 +56,7 @@ func NewSet(ctx context.Context, c client.Client, declared agent.Units[kind.Inst
 	case set.Spec.Paused:
 		return nil, errors.New(`it is paused: run "rollout resume" first`)
 	}
-	s.previous = set.Spec.Template.Metadata.Annotations[restartedAtAnnotation]
+	s.previous = set.Spec.Template.Metadata.Annotations[unitset.RestartedAtAnnotation]
 	if s.inPlace = slices.ContainsFunc(units, s.ownsData); !s.inPlace {
 		return s, nil
 	}
@@ -97,7 +94,7 @@ func (s *Set) InPlace() bool { return s.inPlace }
 func (s *Set) Step(ctx context.Context) (pending string, err error) {
 	if !s.inPlace {
 		patch := fmt.Appendf(nil, `{"spec":{"template":{"metadata":{"annotations":{%q:%q}}}}}`,
-			restartedAtAnnotation, s.began.UTC().Format(time.RFC3339Nano))
+			unitset.RestartedAtAnnotation, s.began.UTC().Format(time.RFC3339Nano))
 		_, err = client.For(s.client, kind.Untyped(s.declared.Sets)).Patch(ctx, s.key.Namespace, s.key.Name, types.MergePatchType, patch)
 		return "", err
 	}
@@ -154,7 +151,7 @@ func (s *Set) proposeAll(ctx context.Context) {
 // CheckRollout takes the annotations of the set's template after the last step, and fails if the restart was undone. The set then
 // reports a complete rollout, although it has kept its units.
 func (s *Set) CheckRollout(annotations map[string]string) error {
-	if now := annotations[restartedAtAnnotation]; now != "" && now != s.previous {
+	if now := annotations[unitset.RestartedAtAnnotation]; now != "" && now != s.previous {
 		return nil
 	}
 	return errors.New("another client has undone the restart, such as a controller that owns the set: " +

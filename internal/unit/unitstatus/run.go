@@ -31,12 +31,19 @@ func RestartObstacle(unit metav1.Object, s *agent.UnitStatus) string {
 		return fmt.Sprintf("it has ended as %s: create it again%s", s.Phase, DeletionCost(unit, s))
 	case s.AgentLost:
 		return "its agent " + s.Agent + " is lost"
+	case HeldByRestore(s):
+		return s.Message
 	case !Is(s, unitstate.Started):
 		return fmt.Sprintf("it is %s, not Running", Of(s))
 	case Exhausted(s):
 		return fmt.Sprintf("it has no start left (the limit is %d), so that would end it", s.Policy.MaxStarts)
 	}
 	return ""
+}
+
+// HeldByRestore reports whether a restore keeps a unit from starting or restarting. The status message says why.
+func HeldByRestore(s *agent.UnitStatus) bool {
+	return Is(s, unitstate.AwaitingRestore|unitstate.StandIn) || (Is(s, unitstate.Started) && s.Reason == unitstate.ReasonSpecHeld)
 }
 
 // wakeUpTime is how long a woken unit still counts as serving, since requests wait for it.

@@ -190,6 +190,8 @@ func (m *mover) obstacle(e *dataEpoch, unit kind.Instance, record *dataRecord) s
 		return source.Agent + " is lost, or another machine has taken its name"
 	case move.Step > agentapi.MoveRequested && !m.takesUnits(move.Agent):
 		return move.Agent + " no longer takes units"
+	case unit != nil && unitstatus.HeldByRestore(m.Status(unit)):
+		return m.Status(unit).Message
 	case unit != nil && unitstatus.OnLastStart(m.Status(unit)):
 		return fmt.Sprintf("the unit has no start left (the limit is %d), so a stop would end it", m.Status(unit).Policy.MaxStarts)
 	}
