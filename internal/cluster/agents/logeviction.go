@@ -20,18 +20,19 @@ const (
 	crowdedPercent  = 75 // of the quota
 	evictedPercent  = 5  // further, so that the logs are not listed again for each new one
 	newestPercent   = 5
+	closedPercent   = 90 // beyond which no log is saved, so that logs which Units.Archive has yet to get cannot fill the store
 	evictionPause   = 2 * time.Second
 	fruitlessPause  = 10 * time.Second
 	evictionsPerTxn = 100
 )
 
-// logEviction deletes the oldest saved logs of ended units while the storage quota is nearly used up.
+// logEviction deletes the oldest saved logs while the storage quota is nearly used up.
 type logEviction struct {
 	*Pools
 	log *zap.Logger
 }
 
-// evictableLog is the saved log of an ended unit.
+// evictableLog is the saved log of a unit.
 type evictableLog struct {
 	store.KV
 	expiry *expiry
@@ -50,7 +51,7 @@ func (r logEviction) Run(ctx context.Context) error {
 
 		evicted, err := r.evict(ctx, used-(crowdedPercent-evictedPercent)*percent, newestPercent*percent)
 		if evicted > 0 {
-			r.log.Info("deleted the oldest saved logs of ended units, because the storage quota is nearly used up", zap.Int("logs", evicted))
+			r.log.Info("deleted the oldest saved logs, because the storage quota is nearly used up", zap.Int("logs", evicted))
 		}
 		if err != nil && ctx.Err() == nil {
 			r.log.Warn("cannot delete saved logs; retrying", zap.Error(err))
@@ -72,11 +73,13 @@ func (r logEviction) evict(ctx context.Context, excess, kept int64) (evicted int
 			break
 		}
 		excess, left = excess-size, left-size
-		if unit, ok := log.expiry.units.Get(log.unit.Namespace, log.unit.Name); ok && log.expiry.awaitsArchive(unit) {
-			log.expiry.requestArchive(unit)
-			continue
+		e := log.expiry
+		switch unit, ok := e.units.Get(log.unit.Namespace, log.unit.Name); {
+		case ok && e.status(unit).Ended() && e.awaitsArchive(unit):
+			e.requestArchive(unit)
+		case !ok || !e.owesAttempt(unit):
+			due = append(due, log.KV)
 		}
-		due = append(due, log.KV)
 	}
 
 	for batch := range slices.Chunk(due, evictionsPerTxn) {
@@ -96,7 +99,7 @@ func (r logEviction) evict(ctx context.Context, excess, kept int64) (evicted int
 	return evicted, nil
 }
 
-// oldestFirst returns the saved logs of the ended units of all kinds, and their size.
+// oldestFirst returns the saved logs of the units of all kinds, and their size.
 func (r logEviction) oldestFirst(ctx context.Context) (logs []evictableLog, total int64) {
 	for _, d := range r.declared {
 		e := d.expiry.Load()
@@ -108,7 +111,7 @@ func (r logEviction) oldestFirst(ctx context.Context) (logs []evictableLog, tota
 			found, _ := r.Store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true}) // tried again
 			for _, kv := range found.KVs {
 				namespace, name, _ := strings.Cut(string(kv.Key[len(prefix):]), "/")
-				if unit, ok := e.units.Get(namespace, name); ok && d.status(unit).Ended() {
+				if unit, ok := e.units.Get(namespace, name); ok {
 					logs = append(logs, evictableLog{KV: kv, expiry: e, unit: controller.KeyOf(unit)})
 					total += int64(len(kv.Value))
 				}

@@ -90,6 +90,12 @@ func (p *Pools) fits(bytes int64) bool {
 	return quota == 0 || used+bytes <= quota
 }
 
+// logFits is fits for saved logs, which leave the end of the quota to objects.
+func (p *Pools) logFits(bytes int64) bool {
+	_, quota := p.storage()
+	return p.fits(bytes + quota/100*(100-closedPercent))
+}
+
 // Credentials are the control plane's certificates.
 type Credentials interface {
 	KubeletClientTLS() *tls.Config // also for calling agents

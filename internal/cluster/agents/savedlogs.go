@@ -73,7 +73,7 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 	if err != nil {
 		return nil, apierrors.NewBadRequest(err.Error())
 	}
-	if !d.pools.fits(int64(len(slots) * len(value))) {
+	if !d.pools.logFits(int64(len(slots) * len(value))) {
 		return nil, fmt.Errorf("cannot save the log: storage %w", store.ErrQuota)
 	}
 	var txn store.Txn

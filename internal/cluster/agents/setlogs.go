@@ -54,7 +54,7 @@ func (d *declared) saveSetLog(ctx context.Context, unit kind.Instance, compresse
 	set := controller.OwnerOf(unit)
 	header, _ := json.Marshal(setLog{SetUID: set.UID, Unit: unit.GetName(), UnitUID: unit.GetUID(), SavedAt: time.Now()}) // cannot fail
 	value := append(append(header, '\n'), compressed...)
-	if !d.pools.fits(int64(len(value))) {
+	if !d.pools.logFits(int64(len(value))) {
 		return fmt.Errorf("cannot save the log for the set: storage %w", store.ErrQuota)
 	}
 	key := d.logKey(setSlot, controller.Key{Namespace: unit.GetNamespace(), Name: set.Name})
