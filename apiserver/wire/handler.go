@@ -33,6 +33,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/stack"
+	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
@@ -397,6 +398,9 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 			return err
 		}
 		r = r.WithContext(client.WithFence(r.Context(), f))
+	}
+	if r.Method == http.MethodDelete && r.Header.Get(wellknown.PruningHeader) != "" {
+		r = r.WithContext(origin.AsPruning(r.Context()))
 	}
 	if route := routeOf(r); route != nil {
 		return route(w, r, user)

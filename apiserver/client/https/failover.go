@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
 	"github.com/keelson-dev/keelson/internal/conn/wellknown"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
@@ -110,6 +111,9 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 	tracing.Inject(ctx, req.Header)
 	if f, ok := client.FenceOf(ctx); ok {
 		req.Header.Set(wellknown.FenceHeader, f.String())
+	}
+	if origin.IsPruning(ctx) {
+		req.Header.Set(wellknown.PruningHeader, "true")
 	}
 	detach := context.AfterFunc(at.ctx, func() {
 		if !m.repeatable() {

@@ -11,6 +11,7 @@ const (
 type pruningKey struct{}
 
 // AsPruning marks deletions that only follow from a limit. They are no order to remove lasting data, or a result that is not archived.
+// Unlike the other values, the mark also reaches a remote server.
 func AsPruning(ctx context.Context) context.Context {
 	return context.WithValue(ctx, pruningKey{}, true)
 }

@@ -303,7 +303,7 @@ var rules = []rule{
 		"the contract holds nothing of the server"},
 	{"apiserver/client/stream", []string{"apiserver/client", "internal/conn/spdyclient"}, "the client's half of logs and exec"},
 	{"apiserver/client/https", []string{
-		"internal/conn/wellknown", "internal/kubernetes/protoenvelope",
+		"internal/conn/wellknown", "internal/kubernetes/protoenvelope", "internal/telemetry/origin",
 		"internal/conn/dialog", "internal/conn/duplex", "internal/conn/urgent", "internal/telemetry/tracing",
 		"apiserver/kind", "apiserver/client", "apiserver/client/stream", "internal/kubernetes/unknownfields",
 	}, "a remote client links no server"},
@@ -357,7 +357,7 @@ var rules = []rule{
 	}, "definitions become kinds; the server is told by who assembles it"},
 	{"apiserver/nodeproxy", []string{"internal/conn/forwarding", "internal/conn/linger", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "apiserver/client/stream", "apiserver/authn", "internal/conn/spdyclient"}, "a way to node agents"},
 	{"apiserver/wire", []string{
-		"internal/kubernetes/protoenvelope",
+		"internal/kubernetes/protoenvelope", "internal/telemetry/origin",
 		"internal/conn/forwarding", "internal/stack", "apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody",
 		"internal/conn/linger", "internal/conn/shares", "internal/conn/duplex", "internal/telemetry/tracing",
 		"apiserver/internal/objectmeta", "internal/telemetry/profiling", "internal/release", "apiserver/internal/apimetrics",
