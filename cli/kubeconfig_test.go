@@ -33,6 +33,10 @@ func TestAnotherClustersKubeconfigIsKept(t *testing.T) {
 	s.do("kubeconfig create alice --file %s", s.newUser("alice").kubeconfig)
 	start(t, app, "", "server", "--data-dir=", "--listen", "127.0.0.1:0").fails(t, 1, app.Kubeconfig+" is left unchanged")
 	require.Equal(t, foreignKubeconfig, read(t, app.Kubeconfig))
+
+	before := read(t, s.kubeconfig)
+	run(t, "server --data-dir= --listen 127.0.0.1:0 --kubeconfig "+s.kubeconfig).fails(t, 1, "another cluster, which runs at")
+	require.Equal(t, before, read(t, s.kubeconfig))
 }
 
 func TestServerWithAReadOnlyWorkingDirectory(t *testing.T) {

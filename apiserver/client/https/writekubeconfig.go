@@ -123,6 +123,20 @@ func entriesOf(root mapping) (all []entries) {
 
 func (e entries) ca() []byte { return e.cluster.data("certificate-authority-data") }
 
+// isClusterOf reports whether entries trust a CA of k or, if the user has replaced that setting, have a certificate from one.
+func (k Kubeconfig) isClusterOf(e entries) bool {
+	if len(e.ca()) > 0 {
+		return shareCA(e.ca(), k.CAData)
+	}
+	leaf := parseCertificate(e.user.data("client-certificate-data"))
+	for block, rest := pem.Decode(k.CAData); block != nil && leaf != nil; block, rest = pem.Decode(rest) {
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && leaf.CheckSignatureFrom(ca) == nil {
+			return true
+		}
+	}
+	return false
+}
+
 // written returns a digest of writtenExtension, or "".
 func (e entries) written(field string) string {
 	return e.cluster.entry("extensions", writtenExtension).child("extension").text(field)
@@ -139,7 +153,7 @@ func (k Kubeconfig) claim(root mapping, fresh []byte, path string) (own []entrie
 		isNear := host == "localhost" || net.ParseIP(host).IsLoopback() || host == hostOf(k.Server)
 		switch {
 		case !sameUser:
-		case shareCA(e.ca(), k.CAData):
+		case k.isClusterOf(e):
 			own = append(own, e)
 		case isNear:
 			switches = switches || (e.name == root.text("current-context") && e.written("file") == digest(path))
@@ -203,14 +217,17 @@ func (k Kubeconfig) updateCluster(e entries, path string) {
 	if written == "" { // the entry is the user's copy, or from a release up to 896201d6
 		edited = e.context.text("cluster") != k.Name
 	}
-	if !edited || !shareCA(e.ca(), k.CAData) {
+	if !edited || !k.isClusterOf(e) {
 		cluster.setText("server", k.Server)
 		cluster.setExtension(writtenExtension, map[string]string{"server": digest(k.Server), "file": digest(path)})
 		if k.ServerName != "" {
 			cluster.setText("tls-server-name", k.ServerName)
 		}
 	}
-	cluster.setData("certificate-authority-data", k.CAData)
+	trustsOtherwise := cluster.text("certificate-authority") != "" || cluster.text("insecure-skip-tls-verify") == "true"
+	if !trustsOtherwise { // kubectl rejects a cluster that has both
+		cluster.setData("certificate-authority-data", k.CAData)
+	}
 	var servers any
 	if len(k.Servers) > 0 {
 		servers = serverList{Servers: append([]string{k.Server}, k.Servers...)}
@@ -229,10 +246,18 @@ func hostOf(server string) string {
 
 // commonName returns the user of a certificate in PEM, or "" if there is none.
 func commonName(certificate []byte) string {
-	if block, _ := pem.Decode(certificate); block != nil {
-		if parsed, err := x509.ParseCertificate(block.Bytes); err == nil {
-			return parsed.Subject.CommonName
-		}
+	if parsed := parseCertificate(certificate); parsed != nil {
+		return parsed.Subject.CommonName
 	}
 	return ""
+}
+
+// parseCertificate returns the first certificate in PEM, or nil.
+func parseCertificate(certificate []byte) *x509.Certificate {
+	block, _ := pem.Decode(certificate)
+	if block == nil {
+		return nil
+	}
+	parsed, _ := x509.ParseCertificate(block.Bytes) // nil if it is invalid
+	return parsed
 }

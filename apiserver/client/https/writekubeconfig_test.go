@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -121,4 +122,24 @@ func TestWriteKeepsEdits(t *testing.T) {
 	require.NoError(t, err)
 	want := https.Config{Server: "https://api.example.com:1", CAData: renewed.CAData, CertData: renewed.CertData, KeyData: renewed.KeyData}
 	require.Equal(t, want, got)
+}
+
+func TestWriteKeepsAnotherWayToTrustTheServer(t *testing.T) {
+	for _, setting := range []string{"certificate-authority: ca.crt", "insecure-skip-tls-verify: true"} {
+		issue, path := newIssuer(t), filepath.Join(t.TempDir(), "config")
+		require.NoError(t, issue("admin", "https://127.0.0.1:1").Write(path))
+		data, err := os.ReadFile(path)
+		require.NoError(t, err)
+		edited := regexp.MustCompile("certificate-authority-data: .*").ReplaceAllString(string(data), setting)
+		require.NoError(t, os.WriteFile(path, []byte(strings.ReplaceAll(edited, "127.0.0.1", "api.example.com")), 0o600))
+
+		renewed := issue("admin", "https://127.0.0.1:1")
+		require.NoError(t, renewed.Write(path))
+		data, err = os.ReadFile(path)
+		require.NoError(t, err)
+		for _, want := range []string{setting, "api.example.com", base64.StdEncoding.EncodeToString(renewed.KeyData)} {
+			require.Contains(t, string(data), want)
+		}
+		require.NotContains(t, string(data), "certificate-authority-data")
+	}
 }

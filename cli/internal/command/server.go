@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/url"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -19,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
@@ -308,9 +311,32 @@ func (k *kubeconfigFile) update(ctx context.Context) error {
 	if err != nil || bytes.Equal(current, k.written) {
 		return err
 	}
+	if err := k.checkUnused(ctx, kubeconfig); err != nil {
+		return err
+	}
 	if err := kubeconfig.Write(k.path); err != nil {
 		return err
 	}
 	k.written = current
+	return nil
+}
+
+// checkUnused rejects a file through which commands reach another cluster on this machine, since they would silently turn to this one.
+func (k *kubeconfigFile) checkUnused(ctx context.Context, own https.Kubeconfig) error {
+	if info, _ := files.StatOutput(k.path); k.written != nil || info == nil { // Write reports the error
+		return nil
+	}
+	current, _ := https.LoadKubeconfig(k.path) // Write judges a file that cannot be loaded
+	server, err := url.Parse(current.Server)
+	isOwn := current.Server == own.Server || bytes.Contains(own.CAData, current.CAData)
+	isLocal := err == nil && (server.Hostname() == "localhost" || net.ParseIP(server.Hostname()).IsLoopback())
+	if isOwn || !isLocal || strings.HasSuffix(own.Server, ":"+server.Port()) {
+		return nil
+	}
+	if conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", server.Host); err == nil {
+		_ = conn.Close()
+		return fmt.Errorf("the file %s is left unchanged, because it is for another cluster, which runs at %s: name another file",
+			k.path, current.Server)
+	}
 	return nil
 }
