@@ -1,6 +1,9 @@
 package mask
 
-import "strings"
+import (
+	"strconv"
+	"strings"
+)
 
 const (
 	// Short texts occur by chance, and masking them there would reveal them. Only Add masks a value of any length, since its caller knows
@@ -10,6 +13,8 @@ const (
 
 	// A longer secret is masked as pieces of this length, which bounds a comparison and the output that is held back.
 	pieceBytes = 128
+
+	maxQuotedBytes = 8 << 10 // quoting can take four times the memory
 
 	maskText = "***"
 )
@@ -47,6 +52,10 @@ func (m *Masker) addLines(secret string, minBytes int) {
 		m.addText(line, minLineBytes)
 	}
 	m.addText(secret, minBytes)
+	if value := strings.TrimSpace(secret); len(value) >= minBytes && len(value) <= maxQuotedBytes {
+		quoted := strconv.Quote(value) // as %q prints it in an error
+		m.addText(quoted[1:len(quoted)-1], minBytes)
+	}
 	if strings.Contains(strings.TrimSpace(secret), "\n") {
 		m.addText(strings.ReplaceAll(secret, "\n", "\r\n"), minBytes) // as a terminal prints it, including its short lines
 	}

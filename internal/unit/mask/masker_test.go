@@ -91,6 +91,13 @@ func TestALongSecretIsMaskedAsAWhole(t *testing.T) {
 	}
 }
 
+func TestAQuotedSecretIsMasked(t *testing.T) {
+	const secret = `Xy7"kLm9\Qr2`
+	var m Masker
+	m.Update("login", "run", []string{secret + "\n"})
+	require.Equal(t, `*** "***"`, m.Replace(fmt.Sprintf("%s %[1]q", secret)))
+}
+
 func TestShortValues(t *testing.T) {
 	var m Masker
 	m.Add("42\n")
@@ -104,7 +111,7 @@ func TestARepeatedSecretIsKeptOnce(t *testing.T) {
 	for range 1000 {
 		m.Add("first line\nsecond line")
 	}
-	require.Len(t, slices.Concat(m.secrets.words, m.secrets.added), 4)
+	require.Len(t, slices.Concat(m.secrets.words, m.secrets.added), 5)
 }
 
 func TestShortLinesAreMaskedOnlyWithTheRest(t *testing.T) {
