@@ -10,7 +10,7 @@ import (
 )
 
 var errReplaced = fmt.Errorf("%w: another agent has joined under its name; "+
-	"to join again, remove only the subdirectory pki of its data directory, and use a token for the name; "+
+	"to join again, remove only the subdirectory pki of its data directory, and pass its name and a token for that name; "+
 	"if this machine has only started without its disk before, keep the name, and its units get their data back; "+
 	"otherwise choose a free name", ErrRemoved)
 

@@ -209,7 +209,7 @@ func explainDenial(err error) error {
 	if !apierrors.IsForbidden(err) {
 		return err
 	}
-	return fmt.Errorf("%w; if the gateway lacks a permission, add the kind to Reads of gateway.Define, "+
+	return fmt.Errorf("%w; if the gateway lacks a permission, add the kind to Reads or ReadsSubset of gateway.Define, "+
 		"or give the group %s an app.Role, and restart the members", err, agentapi.GatewayGroup)
 }
 

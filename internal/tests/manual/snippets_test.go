@@ -45,11 +45,6 @@ type WebsiteStatus struct {
 type Website = kind.Object[WebsiteSpec, WebsiteStatus]
 
 var websites = kind.Must(kind.Define[WebsiteSpec, WebsiteStatus]("web.example.com/v1", "Website")).With(kind.Strategy{
-	Default: func(obj kind.Instance) {
-		if w := obj.(*Website); w.Spec.Servers == 0 {
-			w.Spec.Servers = 1
-		}
-	},
 	Validate: func(obj, _ kind.Instance) field.ErrorList {
 		if n := obj.(*Website).Spec.Servers; n > 100 {
 			return field.ErrorList{field.Invalid(field.NewPath("spec", "servers"), n, "must be at most 100")}
