@@ -59,7 +59,7 @@ func TestDeletingAnAgentNamesTheDataOnItsMachine(t *testing.T) {
 			deletion := &client.Request{Verb: client.Delete, Kind: machines.Kind(), Name: name, DryRun: true}
 			response, err := f.cp.Client().Do(t.Context(), deletion)
 			require.NoError(t, err)
-			return response.Warnings[1:] // the first is about its certificates
+			return response.Warnings
 		}
 		const consequence = `: it stays on that machine's disk, and its units wait for the machine, or start empty after "data give-up"; ` +
 			`to keep the data, let the machine join again, and run "drain --move-data" before you delete it; ` +

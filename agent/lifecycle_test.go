@@ -86,7 +86,7 @@ func TestAnAgentWithdrawsWhatItNoLongerReports(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		dir := t.TempDir()
 		start := func(status machineStatus, meanwhile func(client.Client)) {
-			cfg := f.agentConfig("a", dir, f.token)
+			cfg := f.agentConfig("a", dir, f.tokenFor("a"))
 			cfg.Object.(*machine).Status = status
 			a := f.run(cfg)
 			meanwhile(a.Client())

@@ -200,7 +200,7 @@ func TestOnlyTheNewestTunnelOfTheCurrentAgentIsUsed(t *testing.T) {
 		pass(timeout + 5*time.Second)
 		require.False(t, newer.Load())
 
-		s.join("a")
+		s.rejoin("a", t.TempDir(), s.tokenFor("a"))
 		s.requireLog("a", 0, 1)
 		pass(15 * time.Second)
 		require.True(t, newer.Load(), "its name was taken")

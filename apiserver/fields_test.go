@@ -187,7 +187,7 @@ func writeField[T any](t *testing.T, c client.Typed[*kind.Object[gaugeSpec[T], g
 		_, err = c.Patch(ctx, "default", name, types.ApplyYAMLPatchType, manifest(second), client.ManagedBy(manager))
 		require.NoError(t, err, manager)
 		obj.Spec.V = value(second)
-		_, err = c.Apply(ctx, obj, client.ManagedBy(manager+" in Go"))
+		_, err = c.Apply(ctx, obj, client.ManagedBy(manager+" in Go"), client.WithZero("spec.v"))
 		require.NoError(t, err, manager)
 	}
 	has(second)

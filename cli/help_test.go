@@ -157,7 +157,9 @@ func (s *helpSite) groups() []exampleGroup {
 			s.start(fmt.Sprintf(helpTask, "db-1"), "apply -f -").succeeds(s.t)
 			s.await("logs db-1", "started")
 		}},
+		{"data continue", func() { s.values["task/web"] = "task/db-1" }},
 		{"data adopt", func() {
+			delete(s.values, "task/web")
 			givenUp()
 			s.await("logs db-1", "started 2")
 		}},

@@ -75,6 +75,8 @@ func TestMemberTokensOverHTTPS(t *testing.T) {
 		require.JSONEq(t, `{"items":[]}`, call(200, "GET", tokens, ""))
 
 		three := create()
+		_, err = a.KubeconfigFor(ctx, authn.User{Name: "somebody"})
+		require.NoError(t, err)
 		call(200, "POST", "/keelson/v1/revoke", `{"user":"somebody"}`)
 		for _, step := range []string{"trust", "issue", "retire"} {
 			require.True(t, valid(three), step)

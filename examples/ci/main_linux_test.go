@@ -125,9 +125,9 @@ func TestRunnersBehindNAT(t *testing.T) {
 		first, _ := in.runner("r1", "198.51.100.1")
 		finish := filepath.Join(t.TempDir(), "finish")
 		in.submit(services, "cache", WorkSpec{Script: "exec sleep 3600"})
-		script := "echo $KEY; until [ -e " + finish + " ]; do sleep 0.2; done; echo built; exit 3"
+		script := "echo ${#KEY} $KEY; until [ -e " + finish + " ]; do sleep 0.2; done; echo built; exit 3"
 		in.submit(jobs, "build", WorkSpec{Secret: "key", Script: script})
-		require.Equal(t, "hunter2", in.firstLine("build"))
+		require.Equal(t, "7 ***", in.firstLine("build"))
 		in.await(services, "cache", agent.Running, "r1")
 
 		t.Log("exec works through every server")
@@ -141,7 +141,7 @@ func TestRunnersBehindNAT(t *testing.T) {
 
 		t.Log("the job survives the loss of the first server")
 		require.NoError(t, in.servers[0].Process.Kill())
-		require.Equal(t, "hunter2", in.firstLine("build"))
+		require.Equal(t, "7 ***", in.firstLine("build"))
 
 		t.Log("on SIGTERM, a runner finishes its job, hands over its service and leaves; the log stays")
 		require.NoError(t, first.Process.Signal(syscall.SIGTERM))
@@ -164,7 +164,7 @@ func TestRunnersBehindNAT(t *testing.T) {
 			defer log.Close()
 			text, err := io.ReadAll(log)
 			require.NoError(c, err)
-			require.Equal(c, "hunter2\nbuilt\n", string(text))
+			require.Equal(c, "7 ***\nbuilt\n", string(text))
 		})
 
 		t.Log("a runner that is cut off stops a deployment, which then fails instead of running again")

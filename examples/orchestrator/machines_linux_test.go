@@ -16,7 +16,8 @@ import (
 func TestMachines(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
-	require.Contains(t, m.start("--machines").out.String(), `"orchestrator token create node"`)
+	server := m.start("--machines")
+	require.Contains(t, server.out.String(), `"orchestrator token create node"`)
 	p := m.run("token", "create", "node", "--kubeconfig", m.kubeconfig)
 	require.NoError(t, p.wait())
 	line := regexp.MustCompile(`--join (\S+) --ca-hash (\S+) --token (\S+)\n`).FindStringSubmatch(p.out.String())
@@ -27,5 +28,5 @@ func TestMachines(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.NoError(t, node.Close())
-	require.NoError(t, p.signal(syscall.SIGTERM))
+	require.NoError(t, server.signal(syscall.SIGTERM))
 }

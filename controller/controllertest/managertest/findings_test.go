@@ -119,7 +119,10 @@ func TestPrintedIgnoreCoversEditsThatShareARun(t *testing.T) {
 		secrets := client.For(c, kind.Secret)
 		_, err := secrets.CreateOrUpdate(ctx, f.Namespace, "a-first", func(*corev1.Secret) error { return nil })
 		if f.Spec.A == 5 {
-			return errors.Join(err, client.IgnoreNotFound(secrets.Delete(ctx, f.Namespace, "a-second")))
+			if _, absent := secrets.Get(ctx, f.Namespace, "a-second"); absent != nil {
+				return errors.Join(err, client.IgnoreNotFound(absent))
+			}
+			return errors.Join(err, secrets.Delete(ctx, f.Namespace, "a-second"))
 		}
 		_, other := secrets.CreateOrUpdate(ctx, f.Namespace, "a-second", func(*corev1.Secret) error { return nil })
 		return errors.Join(err, other)

@@ -59,8 +59,9 @@ func TestServiceAccountUsesTheAdministratorsRoutes(t *testing.T) {
 		require.Equal(t, http.StatusCreated, code, body)
 		var issued authenticationv1.TokenRequest
 		require.NoError(t, json.Unmarshal([]byte(body), &issued))
+		const revocation = `{"user":"ann","force":true}`
 		requireAll := func(want int) {
-			for path, body := range map[string]string{"ca": `{"step":"trust"}`, "revoke": `{"user":"ann"}`, "member-tokens": `{"ttl":"1h"}`} {
+			for path, body := range map[string]string{"ca": `{"step":"trust"}`, "revoke": revocation, "member-tokens": `{"ttl":"1h"}`} {
 				r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/keelson/v1/"+path, strings.NewReader(body))
 				w := httptest.NewRecorder()
 				r.Header.Set("Authorization", "Bearer "+issued.Status.Token)

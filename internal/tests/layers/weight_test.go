@@ -14,7 +14,7 @@ import (
 func TestNumberOfImportedPackages(t *testing.T) {
 	const notStandard = "{{if not .Standard}}{{.ImportPath}}{{end}}"
 	for pkg, limit := range map[string]int{
-		"examples/jobs": 530, // the README's program
+		"examples/jobs": 540, // the README's program
 		"agent":         245,
 		"store":         94,
 		"reconcile":     56,

@@ -75,8 +75,8 @@ var remedies = []struct {
 	{cause: problems.DataUndecided, quote: `"data give-up app/db -n default"`, provoke: restoreWithoutUnit},
 	{cause: problems.DataInReplicas, quote: agentapi.DisposableDataAnnotation, provoke: keepDataInReplicas},
 	{cause: problems.AgentUnreported, quote: "start the agent", provoke: restoreWithoutAgent},
-	{cause: problems.RunHeld, quote: "apply the templates", provoke: restoreOldTemplate},
-	{cause: problems.StartHeld, quote: "if that lasts", provoke: restoreOldTemplate},
+	{cause: problems.RunHeld, quote: "apply the manifests", provoke: restoreOldTemplate},
+	{cause: problems.StartHeld, quote: "do what the message says", provoke: restoreOldTemplate},
 
 	{cause: problems.ObjectUnhealthy, quote: "correct what its condition names", provoke: degradeObject},
 	{cause: problems.DeletionStuck, quote: "remove the finalizer", provoke: holdDeletion},
