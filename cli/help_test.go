@@ -184,7 +184,12 @@ func (s *helpSite) groups() []exampleGroup {
 			s.do("delete box rack-3")
 		}},
 		{"cordon", nil},
-		{"drain", func() { s.do("delete pool/web task/db-1") }},
+		{"drain", func() {
+			s.do("delete pool/web task/db-1 --ignore-not-found")
+			for _, left := range regexp.MustCompile(`(\S+) +rack-1 .*(GivenUp|Unowned)`).FindAllStringSubmatch(s.do("data list"), -1) {
+				s.do("data remove --yes " + left[1])
+			}
+		}},
 		{"uncordon", nil},
 		{"backup verify", nil},
 		{"backup restore", nil},

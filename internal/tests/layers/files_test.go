@@ -18,7 +18,7 @@ import (
 // with those below it, or "package:function".
 var directAccess = map[string][]string{
 	"it implements durable writes itself": {
-		"internal/files", "store", "agent:identify", "examples/ci:store",
+		"internal/files", "store", "agent:identify", "agent:appendLine", "examples/ci:store",
 	},
 	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/host/netsysctl"},
 	"logs: readers skip damaged lines":            {"agent/internal/unitlog:openLogFile", "container:createLog", "container:follow", "cli/internal/command:openAuditLog", "kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
