@@ -37,7 +37,7 @@ var copied = fmt.Sprintf("/tmp/keelson-copied-%d", os.Getpid())
 
 var inside = []step{
 	{line: "cp config sleeper:" + copied, want: ``},
-	{line: "exec sleeper -- grep -c server: " + copied, want: `1`},
+	{line: "exec sleeper -- grep -c server:.https " + copied, want: `1`},
 	// kubectl exits at the end of the archive without waiting for stderr, so it may print only the first words of tar's warning.
 	{line: "cp sleeper:" + copied + " back", want: `(tar:.*)?`},
 	{line: "--kubeconfig=back get namespace default -o name", want: `namespace/default`},
