@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -171,6 +172,8 @@ func startLimited(t *testing.T, cgroup memoryCgroup, dir string) *limitedPlane {
 	p.url = string(access[0])
 	p.admin = p.caller(t, "", true)
 	p.admin.transport.TLSClientConfig.Certificates = []tls.Certificate{certificate}
+	// From the flood's address, a new connection is safe for only a second, which a busy machine can exceed.
+	p.admin.transport.DialContext = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).DialContext
 	return p
 }
 
