@@ -26,8 +26,8 @@ func (f *fleet) tokenFor(name string) string {
 	return token
 }
 
-func (f *fleet) deleteMachine(name string) {
-	require.NoError(f.t, client.For(f.cp.Client(), machines).Delete(f.t.Context(), "", name))
+func (f *fleet) deleteMachineA() {
+	require.NoError(f.t, client.For(f.cp.Client(), machines).Delete(f.t.Context(), "", "a"))
 }
 
 func (f *fleet) requireStaysOut(name, dir string) {
@@ -55,7 +55,7 @@ func TestDeletionEndsTheEnrollment(t *testing.T) {
 				}))
 			}
 			require.NoError(f.t, finalize("example.com/keep"))
-			f.deleteMachine("a")
+			f.deleteMachineA()
 			return finalize()
 		},
 	} {
@@ -92,7 +92,7 @@ func TestDeletionEndsTheEnrollmentsOfPredecessors(t *testing.T) {
 		require.NoError(t, first.stop())
 		pass(2 * timeout)
 		f.rejoin("a", t.TempDir(), f.tokenFor("a"))
-		f.deleteMachine("a")
+		f.deleteMachineA()
 		pass(timeout / 4)
 		f.requireStaysOut("a", first.dir)
 	})
@@ -109,7 +109,7 @@ func TestDeletionCausesNoBackupAndNoSecondExclusiveRun(t *testing.T) {
 		require.NoError(t, err)
 		require.NotEmpty(t, before)
 
-		f.deleteMachine("a")
+		f.deleteMachineA()
 		pass(3 * time.Minute)
 		f.expect("+j@a", "-j@a", "+j@b")
 		after, err := os.ReadDir(dir)
@@ -209,7 +209,7 @@ func TestRevokingAnUnknownNameFails(t *testing.T) {
 		f.join("a")
 		require.ErrorContains(t, f.cp.Revoke(t.Context(), "a"), "the agent a is the user "+user)
 		require.ErrorContains(t, f.cp.Revoke(t.Context(), user+"b"), "check the spelling")
-		f.deleteMachine("a")
+		f.deleteMachineA()
 		require.NoError(t, f.cp.Revoke(t.Context(), user))
 
 		require.NoError(t, errOf(f.cp.KubeconfigFor(t.Context(), authn.User{Name: "ann"})))

@@ -32,9 +32,9 @@ func newProcessSite(t *testing.T) processSite {
 	return processSite{T: t, client: cluster.Client(), dataDir: dir}
 }
 
-func (s processSite) create(namespace, name, script string, adjust func(*corev1.PodSpec)) {
+func (s processSite) create(name, script string, adjust func(*corev1.PodSpec)) {
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
 		Spec: corev1.PodSpec{
 			NodeName: "n1", RestartPolicy: corev1.RestartPolicyNever, AutomountServiceAccountToken: new(false),
 			Containers: []corev1.Container{{Name: "main", Image: "app", Command: []string{"sh", "-ec", script}}},
@@ -47,9 +47,9 @@ func (s processSite) create(namespace, name, script string, adjust func(*corev1.
 	require.NoError(s, err)
 }
 
-func (s processSite) awaitExit(namespace, name string) (exit *corev1.ContainerStateTerminated) {
+func (s processSite) awaitExit(name string) (exit *corev1.ContainerStateTerminated) {
 	require.Eventually(s, func() bool {
-		pod, err := client.For(s.client, kind.Pod).Get(s.Context(), namespace, name)
+		pod, err := client.For(s.client, kind.Pod).Get(s.Context(), "default", name)
 		if err == nil && len(pod.Status.ContainerStatuses) > 0 {
 			exit = pod.Status.ContainerStatuses[0].State.Terminated
 		}
@@ -69,12 +69,12 @@ func (s processSite) awaitEvent(pod, reason, text string) {
 
 func TestProcessPodObeysItsLimitsOrIsTold(t *testing.T) {
 	s := newProcessSite(t)
-	s.create("default", "limited", "exec dd if=/dev/zero of=/dev/null bs=100M count=1", func(spec *corev1.PodSpec) {
+	s.create("limited", "exec dd if=/dev/zero of=/dev/null bs=100M count=1", func(spec *corev1.PodSpec) {
 		spec.HostPID = true
 		spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("32Mi")}
 	})
 	s.awaitEvent("limited", "FieldsIgnored", "processes: spec.hostPID")
-	if reason := s.awaitExit("default", "limited").Reason; reason != "OOMKilled" {
+	if reason := s.awaitExit("limited").Reason; reason != "OOMKilled" {
 		require.Equal(t, "Completed", reason)
 		s.awaitEvent("limited", "FieldsIgnored", `cannot enforce the limits of container "main"`)
 	}
@@ -83,8 +83,8 @@ func TestProcessPodObeysItsLimitsOrIsTold(t *testing.T) {
 func TestProcessPodDoesNotSeeTheDataDir(t *testing.T) {
 	testenv.NeedMountNamespace(t)
 	s := newProcessSite(t)
-	s.create("default", "curious", `ls -A "`+s.dataDir+`" >/dev/termination-log`, nil)
-	exit := s.awaitExit("default", "curious")
+	s.create("curious", `ls -A "`+s.dataDir+`" >/dev/termination-log`, nil)
+	exit := s.awaitExit("curious")
 	require.Zero(t, exit.ExitCode)
 	require.Empty(t, exit.Message)
 }
@@ -98,18 +98,18 @@ func TestProcessPodsAndPodSecurity(t *testing.T) {
 		})
 		require.NoError(t, err)
 	}
-	s.create("default", "earlier", "until test -e "+proceed+"; do sleep 0.1; done", nil)
+	s.create("earlier", "until test -e "+proceed+"; do sleep 0.1; done", nil)
 	s.awaitEvent("earlier", "Started", "")
 
 	enforce("baseline")
-	s.create("default", "bound", "true", nil)
+	s.create("bound", "true", nil)
 	s.awaitEvent("bound", "FailedCreatePodSandBox", "enforces the Pod Security level baseline")
-	s.create("default", "unbound", "true", func(spec *corev1.PodSpec) { spec.NodeName = "" })
+	s.create("unbound", "true", func(spec *corev1.PodSpec) { spec.NodeName = "" })
 	s.awaitEvent("unbound", "FailedScheduling", "Pod Security level baseline")
 	require.NoError(t, os.WriteFile(proceed, nil, 0o600))
-	require.Zero(t, s.awaitExit("default", "earlier").ExitCode)
+	require.Zero(t, s.awaitExit("earlier").ExitCode)
 
 	enforce("privileged")
-	require.Zero(t, s.awaitExit("default", "bound").ExitCode)
-	require.Zero(t, s.awaitExit("default", "unbound").ExitCode)
+	require.Zero(t, s.awaitExit("bound").ExitCode)
+	require.Zero(t, s.awaitExit("unbound").ExitCode)
 }

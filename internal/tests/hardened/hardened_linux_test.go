@@ -260,15 +260,14 @@ func (h host) run(t *testing.T, name string, args ...string) *process {
 	return &process{t: t, cmd: cmd, lines: bufio.NewScanner(out)}
 }
 
-// expect reads up to a line that matches a pattern, and returns the submatches.
-func (p *process) expect(pattern string) []string {
+// expect reads up to a line that matches a pattern.
+func (p *process) expect(pattern string) {
 	p.t.Helper()
 	for p.lines.Scan() {
 		p.t.Log(p.lines.Text())
-		if found := regexp.MustCompile(pattern).FindStringSubmatch(p.lines.Text()); found != nil {
-			return found
+		if regexp.MustCompile(pattern).MatchString(p.lines.Text()) {
+			return
 		}
 	}
 	require.FailNow(p.t, "the process exited", "%s printed no line like %q", p.cmd, pattern)
-	return nil
 }

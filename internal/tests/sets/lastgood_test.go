@@ -20,10 +20,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// deleteVersion deletes the units of a version, and leaves time to replace them.
-func (f *farm) deleteVersion(v string) {
+// deleteFirstVersion deletes the units of version 1, and leaves time to replace them.
+func (f *farm) deleteFirstVersion() {
 	for _, unit := range f.servers() {
-		if version(unit) == v {
+		if version(unit) == "1" {
 			require.NoError(f.t, client.IgnoreNotFound(client.For(f.Client(), servers).Delete(f.t.Context(), unit.Namespace, unit.Name)))
 		}
 	}
@@ -92,7 +92,7 @@ func TestABadTemplateTakesNoMachinesInAnOutage(t *testing.T) {
 }
 
 func TestUnitsThatAreCreatedAgainGetTheStableTemplate(t *testing.T) {
-	deletion := func(f *farm) { f.deleteVersion("1") }
+	deletion := func(f *farm) { f.deleteFirstVersion() }
 	scaling := func(f *farm) {
 		size := *f.set().Spec.Replicas
 		f.resizeTo(0)
@@ -153,7 +153,7 @@ func TestADeletionLeavesNoSetToATemplateThatServesNoRequest(t *testing.T) {
 				newSiteWithGap(f, spec, agent.Needs{}, 2*time.Second)
 				f.roll("mute")
 				f.Advance(15 * time.Second)
-				f.deleteVersion("1")
+				f.deleteFirstVersion()
 				require.Positive(t, f.serving("1"), message(f.set(), "Progressing"))
 			})
 		})
@@ -166,7 +166,7 @@ func TestAMistypedSelectorDoesNotKeepUnitsFromBeingCreatedAgain(t *testing.T) {
 		f.create(setSpec{PerAgent: true})
 		f.change(func(s *setSpec) { s.Template.Spec.Needs.Selector = map[string]string{"zone": "typo"} })
 		f.Advance(5 * time.Second)
-		f.deleteVersion("1")
+		f.deleteFirstVersion()
 		require.Equal(t, 3, f.serving("1"))
 	})
 }
@@ -185,7 +185,7 @@ func TestAStableTemplateThatIsRejectedDoesNotBlockItsRepair(t *testing.T) {
 		f.addHost("a", 4)
 		f.create(setSpec{Replicas: new(int32(2))})
 		banned.Store(true)
-		f.deleteVersion("1")
+		f.deleteFirstVersion()
 		f.roll("2")
 		f.await("RolloutComplete")
 	}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{ban} })

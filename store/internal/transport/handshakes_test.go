@@ -69,7 +69,7 @@ func TestSilentConnections(t *testing.T) {
 		ended := func(c net.Conn) bool {
 			require.NoError(t, c.SetReadDeadline(time.Now().Add(time.Nanosecond)))
 			_, err := c.Read(make([]byte, 1))
-			return err == io.EOF
+			return errors.Is(err, io.EOF)
 		}
 		require.True(t, ended(silent[0]), "the bound was met")
 		require.False(t, ended(silent[len(silent)-1]))

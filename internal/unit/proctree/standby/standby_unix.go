@@ -27,7 +27,7 @@ func wait() map[string]string {
 	var field []byte // a line that the agent's death has cut off is dropped
 	for {
 		n, err := syscall.Read(tetherFD, buffer[:])
-		if err == syscall.EINTR { //nolint:errorlint // package errors must not be imported
+		if err == syscall.EINTR { // package errors must not be imported
 			continue
 		}
 		if n <= 0 {
