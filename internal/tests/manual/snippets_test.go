@@ -69,7 +69,7 @@ func TestStrategy(t *testing.T) {
 	w.Namespace, w.Name = "default", "shop"
 	w, err := typed.Create(ctx, w)
 	require.NoError(t, err)
-	require.EqualValues(t, 1, w.Spec.Servers)
+	require.Zero(t, w.Spec.Servers)
 	require.ErrorContains(t, typed.Scale(ctx, "default", "shop", 101), "must be at most 100")
 }
 
