@@ -157,9 +157,7 @@ func (s *helpSite) groups() []exampleGroup {
 			s.start(fmt.Sprintf(helpTask, "db-1"), "apply -f -").succeeds(s.t)
 			s.await("logs db-1", "started")
 		}},
-		{"data continue", func() { s.values["task/web"] = "task/db-1" }},
 		{"data adopt", func() {
-			delete(s.values, "task/web")
 			givenUp()
 			s.await("logs db-1", "started 2")
 		}},
@@ -167,6 +165,7 @@ func (s *helpSite) groups() []exampleGroup {
 			s.do("wait task/db-1 --for=jsonpath={.status.starts}=3 --timeout=-1s")
 			givenUp()
 		}},
+		{"data continue", nil},
 		{"data export", nil},
 		{"data import", nil},
 		{"data move", func() {

@@ -23,7 +23,7 @@ func (p *Program) dataContinue() *cobra.Command {
 		Long: `After a restore, a unit waits if a later spec than that in the backup has written its data.
 This lets the unit's present spec run on that data, and stops a run of the later one.
 For all units of a set, use "rollout continue".`,
-		Example: p.example("$0 data continue " + singular(kinds[0]) + "/web"),
+		Example: p.example("$0 data continue " + singular(kinds[0]) + "/db-1"),
 		Args:    arguments(1, 1),
 	}
 	return p.quick(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
