@@ -26,8 +26,8 @@ const (
 // pruneRetry is the pause before a run that was being archived is deleted again.
 const pruneRetry = 30 * time.Second
 
-// scheduledAnnotation has a run's time, by which a restored control plane recognizes it. The default limits apply only to runs that have it,
-// since those of release 896201d6 were promised to stay.
+// scheduledAnnotation has a run's time, by which a restored control plane recognizes it. The default limits apply only to runs that have
+// it, since those of release 896201d6 were promised to stay.
 const scheduledAnnotation = "cron.keelson.dev/scheduled-at"
 
 func noteTime(run kind.Instance, due time.Time) {
