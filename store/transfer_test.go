@@ -93,7 +93,7 @@ func TestStalledLeader(t *testing.T) {
 		withFaultyFleet(t, 3, func(t *testing.T, f *faultyFleet) {
 			f.members["a"].RefuseEntries()
 			f.put(t, "b", "k", "w")
-			require.NotEqual(t, "a", statusOf(t, f.members["b"]).LeaderName)
+			f.handsOver("b", "c") // a counts the handover when its successor responds, which can be after that write
 			require.Equal(t, 1, f.logged("because it has been unable to apply a write"))
 			require.EqualValues(t, 1, metric(t, f.metrics["a"], "leader_handovers_total", "cause", "stalled"))
 		})
