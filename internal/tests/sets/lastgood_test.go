@@ -144,6 +144,60 @@ func TestUnitsThatAreCreatedAgainGetTheStableTemplate(t *testing.T) {
 	}
 }
 
+func TestAnOrderedSetThatGrowsTriesATemplateOnItsLastMember(t *testing.T) {
+	for _, bad := range []string{"fails", "hangs"} {
+		t.Run(bad, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				e := newEnsemble(f, "a", "b", "c")
+				f.create(orderedSpec(3))
+				f.roll(bad)
+				f.Advance(5 * time.Second)
+				f.resizeTo(0)
+				e.history()
+
+				f.resizeTo(3)
+				require.Regexp(t, `^\+0@1 \+1@1 \+2@`+bad, e.history())
+				f.await("ProgressDeadlineExceeded")
+				require.NotRegexp(t, "[01]@", e.history())
+			})
+		})
+	}
+}
+
+func TestAnOrderedSetThatCannotGrowGetsItsRepair(t *testing.T) {
+	for name, c := range map[string]struct {
+		overruled bool
+		within    time.Duration
+	}{
+		"after a short outage": {within: 90 * time.Second},
+		"on request":           {within: 30 * time.Second, overruled: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				var obsolete atomic.Bool
+				f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+					if obsolete.Load() && version(task.Unit) == "1" {
+						return errors.New("this version no longer starts")
+					}
+					return runServer(ctx, task)
+				})
+				f.create(orderedSpec(1))
+				obsolete.Store(true)
+				f.change(func(s *setSpec) { s.Replicas = new(int32(3)) })
+				f.Advance(time.Second)
+
+				f.roll("2")
+				if c.overruled {
+					require.NoError(t, f.annotate(agentapi.ContinueAnnotation, "2"))
+				}
+				f.Advance(c.within)
+				require.GreaterOrEqual(t, f.serving("2"), 1)
+				f.await("RolloutComplete")
+			})
+		})
+	}
+}
+
 func TestADeletionLeavesNoSetToATemplateThatServesNoRequest(t *testing.T) {
 	testenv.Long(t)
 	for name, spec := range map[string]setSpec{"replicas": {}, "ordered": orderedSpec(2), "perAgent": {PerAgent: true}} {

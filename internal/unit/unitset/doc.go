@@ -143,7 +143,8 @@
 // work. Like an ordered set, it tries such a template on one of the places that are down (trials.go).
 //
 // An ordered set creates its members from the lowest index, each once the one before is available or has run for a while. It stops one at a
-// time, from the highest index, and one that works only while all others work and none is offline.
+// time, from the highest index, and one that works only while all others work and none is offline. A member that later ones wait for tries
+// a template only once it has been down for a minute.
 //
 // Where a unit has to stop before its successor can start, an agent whose runner has Prepare prepares the successor first (successor.go).
 //

@@ -19,7 +19,7 @@ const startPatience = 10 * time.Second
 //
 //   - A member that has been initialized is created again whatever the state of the others. Only its first creation waits.
 //   - One member stops at a time, and an available one only while all members that the set keeps work.
-//   - A template that has yet to prove itself replaces a member only if mayTry allows that.
+//   - A template that has yet to prove itself goes to a member only if mayTryMember allows that.
 type ordering struct {
 	*actions
 	outcome
@@ -138,9 +138,21 @@ func (o *ordering) awaitOutage() {
 	}
 }
 
+// mayTryMember is mayTry for a member. A trial that fails on one that later members wait for would keep those down too. So such a member
+// starts with the stable template, and gets the current one only if it stays down.
+func (o *ordering) mayTryMember(index int, trials int32) bool {
+	name := memberName(o.set, index)
+	holdsBackOthers := index >= int(o.status.InitializedReplicas) && index+1 < int(o.status.DesiredReplicas)
+	isRisky := o.protectsEarlier() && !o.spreads() && !o.ruling.overruled
+	if holdsBackOthers && isRisky && !o.outages.broken(name) {
+		return false
+	}
+	return o.mayTry(name, trials)
+}
+
 // revisionFor returns the template of a member that is created while others are down on the current one.
-func (o *ordering) revisionFor(name string, trials int32) *revision {
-	if o.spreads() || (!o.halted && o.mayTry(name, trials)) {
+func (o *ordering) revisionFor(index int, trials int32) *revision {
+	if o.spreads() || (!o.halted && o.mayTryMember(index, trials)) {
 		return o.current
 	}
 	return o.stable
@@ -174,7 +186,7 @@ func (o *ordering) createMember(index int) {
 	if len(o.creations) == maxBatch {
 		return
 	}
-	c := creation{revision: o.revisionFor(memberName(o.set, index), o.trials), index: index}
+	c := creation{revision: o.revisionFor(index, o.trials), index: index}
 	if c.revision.Hash == o.current.Hash {
 		o.trials++
 	}
@@ -193,7 +205,7 @@ func (o *ordering) replaceEnded(m *member) {
 	if o.isTrial(m) {
 		others--
 	}
-	if left := m.untilReplaced(o.now); left > 0 && o.revisionFor(m.name(), others).Hash == m.hash {
+	if left := m.untilReplaced(o.now); left > 0 && o.revisionFor(o.indexOf(m), others).Hash == m.hash {
 		o.backingOff = append(o.backingOff, m)
 		o.wake(left)
 		return
@@ -263,7 +275,7 @@ func (o *ordering) queue() []*member {
 // never do.
 func (o *ordering) repair() bool {
 	broken := filter(o.queue(), func(m *member) bool {
-		return !m.ready() && !m.works() && !o.lacksAgents(m) && (m.leaving() || o.mayTry(m.name(), o.trials))
+		return !m.ready() && !m.works() && !o.lacksAgents(m) && (m.leaving() || o.mayTryMember(o.indexOf(m), o.trials))
 	})
 
 	// Those that will not recover by themselves go first.
@@ -300,7 +312,7 @@ func (o *ordering) replaceNext() {
 			o.waitFor("%s stays until %s, which is busy, has been replaced", m.name(), busy.name())
 			return
 		default:
-			staysStable := !m.works() && !m.leaving() && !o.mayTry(m.name(), o.trials) // it would only be created again as it is
+			staysStable := !m.works() && !m.leaving() && !o.mayTryMember(o.indexOf(m), o.trials) // it would only be created again as it is
 			if !o.lacksAgents(m) && o.allWork(m) && !staysStable {
 				o.removeOutgoing(m)
 			}
