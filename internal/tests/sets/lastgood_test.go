@@ -144,6 +144,36 @@ func TestUnitsThatAreCreatedAgainGetTheStableTemplate(t *testing.T) {
 	}
 }
 
+// Such a set is empty for a moment in each rollout. It would stop a stable unit again at once, and with it a whole gang.
+func TestASetThatStopsAllUnitsFirstDoesNotRefillWhenEmpty(t *testing.T) {
+	gang, exclusive := agent.Needs{Gang: "g", GangSize: 3, WholeGang: true}, agent.Needs{Policy: agent.Policy{OnLost: agent.Exclusive}}
+	for name, c := range map[string]struct {
+		replicas      int32
+		before, after agent.Needs
+	}{
+		"a whole gang":           {replicas: 3, before: gang, after: gang},
+		"to a whole gang":        {replicas: 3, after: gang},
+		"from a whole gang":      {replicas: 3, before: gang},
+		"from an Exclusive unit": {replicas: 1, before: exclusive},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				e := newEnsemble(f, "a", "b", "c", "d")
+				spec := setSpec{Replicas: &c.replicas}
+				spec.Template.Spec.Needs = c.before
+				f.create(spec)
+				f.change(func(s *setSpec) { s.Template.Spec.Version, s.Template.Spec.Needs = "hangs", c.after })
+				f.Advance(5 * time.Second)
+				f.resizeTo(0)
+				e.history()
+
+				f.resizeTo(c.replicas)
+				require.Regexp(t, fmt.Sprintf(`^(\+\S+@hangs ?){%d}$`, c.replicas), e.history())
+			})
+		})
+	}
+}
+
 func TestAnOrderedSetThatGrowsTriesATemplateOnItsLastMember(t *testing.T) {
 	for _, bad := range []string{"fails", "hangs"} {
 		t.Run(bad, func(t *testing.T) {

@@ -6,9 +6,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// isWholeGang reports whether the removal of one unit fails the others. Ended units count until another template is stable.
+// isWholeGang reports whether the removal of one unit fails the others. The templates count too, since the set has no unit between
+// its old gang and the new one.
 func (a *assessment) isWholeGang() bool {
-	return slices.ContainsFunc(a.members, func(m *member) bool { return m.wholeGang && (!m.status.Ended() || m.hash == a.stable.Hash) })
+	return a.wholeGang || slices.ContainsFunc(a.members, func(m *member) bool { return m.wholeGang && !m.status.Ended() })
 }
 
 // keepGangWhole completes the plan of a whole gang, which is replaced all at once. A rollout in steps would never end: each removal fails
