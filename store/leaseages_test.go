@@ -82,6 +82,7 @@ func TestLongLeaseKeepsItsAgeAcrossRestarts(t *testing.T) {
 		}
 
 		time.Sleep(time.Minute)
+		synctest.Wait() // the ages are saved at this very time
 		image := filepath.Join(t.TempDir(), "image")
 		require.NoError(t, os.CopyFS(image, os.DirFS(cfg.Dir)))
 		require.NoError(t, s.Close())
