@@ -2,6 +2,7 @@ package agent_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -211,7 +212,9 @@ func TestARestoreAdoptsALaterBindingOnTheSameMachine(t *testing.T) {
 	for name, spec := range map[string]jobSpec{"bound": {}, "asleep": sleeps} {
 		t.Run(name, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
-				f.host("a")
+				f.host("a", withRunner(agent.Runner[*job]{Run: func(ctx context.Context, t *task) error {
+					return errors.Join(t.UpdateStatus(ctx, func(j *job) { j.Status.Port++ }), f.runJob(ctx, t))
+				}}))
 				f.submit("j", spec)
 				pass(spec.Needs.SleepAfter + time.Second)
 				require.Equal(t, name == "asleep", f.job("j").Status.Asleep())
@@ -227,6 +230,7 @@ func TestARestoreAdoptsALaterBindingOnTheSameMachine(t *testing.T) {
 				got := f.job("j").Status
 				require.True(t, got.Available())
 				require.Equal(t, []any{want.Fence, want.Starts, want.Address("web")}, []any{got.Fence, got.Starts, got.Address("web")})
+				require.Equal(t, 2, got.Port, "what the run has written to the application's own fields")
 				f.deleteWithData("j")
 				f.expect("-j@a")
 			})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -128,12 +127,7 @@ func (r *review) storeResult(ctx context.Context, k *unitKind, result *agentapi.
 	if !r.restore.Follows(reported.Fence) || runsAgain || !event.Applies(u.status) {
 		return nil
 	}
-
-	// The application's own fields are a part of the result.
-	next := k.Units.Copy(u.Instance)
-	statusOf(next).Set(statusOf(ended))
-	*k.Status(next) = *u.status
-	return k.Send(ctx, r.Client, next, event)
+	return k.Send(ctx, r.Client, u.withOwnFieldsOf(ended), event)
 }
 
 // recordIndex stores the result of an index that has no unit.
@@ -180,9 +174,4 @@ func (k *unitKind) withResult(ctx context.Context, stored kind.Instance, result 
 		return nil, apierrors.NewBadRequest(err.Error())
 	}
 	return obj, nil
-}
-
-// statusOf returns a unit's whole status, of which agent.UnitStatus may be only a part.
-func statusOf(unit kind.Instance) reflect.Value {
-	return reflect.ValueOf(unit).Elem().FieldByName("Status")
 }

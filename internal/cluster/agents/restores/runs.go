@@ -111,7 +111,7 @@ func (r *review) adopt(ctx context.Context, h *run, next *unit) bool {
 		return false
 	}
 	delete(r.bound, next.binding())
-	return next.kind.Send(ctx, r.Client, next.Instance, event) == nil
+	return next.kind.Send(ctx, r.Client, next.withOwnFieldsOf(h.Instance), event) == nil
 }
 
 // isWantedMember reports whether the run's set is ordered, and has or will have a member with its name.

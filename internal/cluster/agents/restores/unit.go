@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 
@@ -62,6 +63,20 @@ func (k *unitKind) get(ctx context.Context, namespace, name string) (*unit, erro
 		return nil, client.IgnoreNotFound(err)
 	}
 	return k.wrap(obj), nil
+}
+
+// withOwnFieldsOf returns a copy of a unit whose status has the application's own fields as an agent has reported them. They are a part of
+// a result, and a run that continues would not write them again.
+func (u *unit) withOwnFieldsOf(reported kind.Instance) kind.Instance {
+	next := u.kind.Units.Copy(u.Instance)
+	statusOf(next).Set(statusOf(reported))
+	*u.kind.Status(next) = *u.status
+	return next
+}
+
+// statusOf returns a unit's whole status, of which agent.UnitStatus may be only a part.
+func statusOf(unit kind.Instance) reflect.Value {
+	return reflect.ValueOf(unit).Elem().FieldByName("Status")
 }
 
 func (u *unit) name() string {
