@@ -3,6 +3,7 @@ package sets_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -68,6 +69,7 @@ type storedSet struct {
 	*farm
 	agents map[string]*agenttest.Agent
 	crash  chan struct{} // fails one unit
+	hidden *atomic.Bool  // the template's Needs do not show the data
 
 	mu   sync.Mutex
 	dirs map[string]bool // that units have used
@@ -84,7 +86,7 @@ func withStoredSet(t *testing.T, test func(*testing.T, *storedSet)) {
 		}}
 	}
 	inFarm(t, func(t *testing.T, f *farm) {
-		s := &storedSet{farm: f, agents: map[string]*agenttest.Agent{}, crash: make(chan struct{}), dirs: map[string]bool{}}
+		s := &storedSet{farm: f, agents: map[string]*agenttest.Agent{}, crash: make(chan struct{}), hidden: &admits, dirs: map[string]bool{}}
 		for _, name := range []string{"a", "b", "c"} {
 			s.agents[name] = f.addHostThatRuns(name, 4, s.run)
 		}
@@ -208,6 +210,63 @@ func TestAStoredSetOfReplicasLosesDataOnlyByAnOrder(t *testing.T) {
 			s.requireDirs(3, 2)
 			require.Len(t, s.running(), 2)
 		})
+	})
+}
+
+func TestAStoredSetOfReplicasGetsNoDirectoryTooMany(t *testing.T) {
+	scenarios := map[string]func(*testing.T, *storedSet){
+		"an old unit has yet to start": func(t *testing.T, s *storedSet) {
+			offer := func(slots int64) {
+				for name := range s.agents {
+					s.changeOffer(name, func(o *agent.Offer) { o.Resources = agent.Resources{"slots": slots} })
+				}
+			}
+			offer(0)
+			s.resizeTo(3)
+			s.roll("2")
+			s.Advance(2 * time.Second)
+			offer(4)
+			s.requireDirs(3, 3)
+			require.Equal(t, map[string]int{"1": 2, "2": 1}, s.tally(version))
+		},
+		"the set returns from 0 in a rollout": func(t *testing.T, s *storedSet) {
+			s.resizeTo(0)
+			s.roll("2")
+			s.deleteFirstVersion()
+			observed := s.observe()
+			s.resizeTo(3)
+			s.requireDirs(5, 3)
+			require.Equal(t, 3, observed().mostUnits)
+		},
+		"the only unit is deleted for a rollout": func(t *testing.T, s *storedSet) {
+			s.resizeTo(1)
+			s.deleteUnit(s.servers()[0])
+			s.roll("2")
+			s.deleteFirstVersion()
+			s.requireDirs(3, 1)
+			require.Equal(t, map[string]int{"2": 1}, s.tally(version))
+		},
+	}
+	for name, scenario := range scenarios {
+		for _, hidden := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, hidden=%t", name, hidden), func(t *testing.T) {
+				withStoredSet(t, func(t *testing.T, s *storedSet) {
+					s.hidden.Store(hidden)
+					scenario(t, s)
+				})
+			})
+		}
+	}
+}
+
+func TestAnEmptySetForgetsDataThatItsTemplateNoLongerHas(t *testing.T) {
+	withStoredSet(t, func(t *testing.T, s *storedSet) {
+		s.resizeTo(0)
+		s.change(func(spec *setSpec) { spec.Template.Spec.Needs.Data.Keep = false })
+		s.deleteFirstVersion()
+		stored, err := client.For(s.Client(), sets).Get(t.Context(), "default", "web")
+		require.NoError(t, err)
+		require.Nil(t, meta.FindStatusCondition(stored.Status.Conditions, "DataInReplicas"))
 	})
 }
 

@@ -129,8 +129,9 @@ func (s *site) requireWorse() {
 	stalled := meta.FindStatusCondition(now.Status.Conditions, "Stalled")
 	require.NotNil(s.t, stalled, message(now, "Progressing"))
 	require.Equal(s.t, "Worse", stalled.Reason)
-	require.Regexp(s.t, `^revision 2: \d+ of \d+ requests failed, against 0 of \d+, .* "rollout continue"$`, stalled.Message)
-	require.Contains(s.t, stalled.Message, `"rollout undo --to-revision 1"`)
+	require.Regexp(s.t, `^revision 2: \d+ of \d+ requests failed, against 0 of \d+, `, stalled.Message)
+	require.Regexp(s.t, ` "rollout continue fleet/web -n default"$`, stalled.Message)
+	require.Contains(s.t, stalled.Message, `"rollout undo fleet/web -n default --to-revision 1"`)
 	require.EqualValues(s.t, 1, now.Status.StableRevision)
 	require.Equal(s.t, "Worse", now.Status.History[1].Result)
 	require.Equal(s.t, "ProgressDeadlineExceeded", meta.FindStatusCondition(now.Status.Conditions, "Progressing").Reason)
@@ -308,7 +309,7 @@ func TestAUnitOfAWorseTemplateLetsNoGoodOneStop(t *testing.T) {
 		require.Equal(t, []string{"1", "500"}, []string{version(good), version(bad)})
 
 		declared := declaredSets(t)
-		remark := bad.Name + " does not count, because its template fails requests"
+		remark := bad.Name + ` does not count, because its template fails requests: run "rollout undo fleet/web -n default"`
 		require.ErrorContains(t, declared.Disrupt(t.Context(), f.Client(), good, stopNothing), remark)
 		require.NoError(t, declared.Disrupt(t.Context(), f.Client(), bad, stopNothing))
 		awaited, err := declared.AwaitedForRestart(t.Context(), f.Client(), good) // a move of its data asks the same

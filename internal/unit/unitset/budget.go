@@ -122,7 +122,7 @@ func (s *Sets) survey(ctx context.Context, c client.Client, unit kind.Instance) 
 	if err != nil {
 		return nil, err
 	}
-	snap := &snapshot{set: set, now: time.Now()}
+	snap := &snapshot{set: set, setKind: s.cfg.Kind.Singular, now: time.Now()}
 	for _, other := range units {
 		m := &member{
 			unit: other, status: s.unitStatus(other), hash: other.GetLabels()[agentapi.RevisionLabel],
@@ -149,7 +149,7 @@ func (s *snapshot) memberOf(unit kind.Instance) *member {
 // discounted returns a remark about a unit that works but does not allow another to stop, or "".
 func (s *snapshot) discounted(stopping *member) string {
 	if m := find(s.members, func(m *member) bool { return m.works() && !m.standsInFor(stopping) }); m != nil {
-		return fmt.Sprintf(" (%s does not count, because its template fails requests)", m.name())
+		return fmt.Sprintf(" (%s does not count, because its template fails requests: %s)", m.name(), s.adviseUndo())
 	}
 	return ""
 }

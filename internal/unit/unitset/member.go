@@ -33,6 +33,7 @@ type member struct {
 	spread                   bool
 	sleepy                   bool // it has Needs.SleepAfter
 	cost                     int32
+	keepsData                bool // it has Needs.Data.Keep
 	ganged, wholeGang        bool
 	gangSize                 int
 
@@ -46,7 +47,7 @@ type member struct {
 	wasBusy    bool    // known only for a unit that has succeeded
 
 	// From its set.
-	ownsData bool // see replicadata.go
+	ownsData, awaitsData bool // see noteOwnData
 
 	// From the assessment.
 	unproven    bool   // it is available only after a proof
@@ -74,7 +75,7 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 
 		busy:     needs.Busy || err != nil, // the scheduler reports the error
 		suspends: needs.Suspended, canceled: needs.Canceled, pinned: needs.Agent != "", spread: len(needs.Spread) > 0,
-		sleepy: needs.SleepAfter > 0, cost: needs.DeletionCost,
+		sleepy: needs.SleepAfter > 0, cost: needs.DeletionCost, keepsData: needs.Data.Keep,
 		ganged: needs.Gang != "", wholeGang: needs.WholeGang, gangSize: needs.GangSize,
 	}
 	m.class = classOf(&m)

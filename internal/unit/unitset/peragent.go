@@ -229,7 +229,7 @@ func (p *perAgent) limitTrials(surge, unavailable int32) {
 
 	sparesUnits := widespread && anyWorks && outages > 0
 	if sparesUnits && !p.awaitsEnd {
-		p.awaited = "too many units are down to try this template in place of one that works, unless you run " + overrule
+		p.awaited = "too many units are down to try this template in place of one that works, unless you run " + p.overrule()
 	}
 }
 

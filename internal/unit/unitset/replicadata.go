@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
@@ -61,11 +62,38 @@ func (s *Sets) hadReplicaData(old kind.Instance) bool {
 	return s.TemplateNeeds(old).Data.Keep || meta.IsStatusConditionTrue(conditions, agentapi.DataInReplicas)
 }
 
-// noteOwnData marks a replica that has a directory, or is creating one. The data of a claimed unit ends with its claim, as in a pool.
+// noteOwnData marks a replica that has a directory or is creating one, and a replica that gets one when it starts. The data of a claimed
+// unit ends with its claim, as in a pool.
 func (m *member) noteOwnData() {
+	if m.deleted || m.claimed() {
+		return
+	}
 	data := m.status.Data()
-	m.ownsData = data != nil && data.Generation > 0 && !m.deleted && !m.claimed()
+	m.ownsData = data != nil && data.Generation > 0
+	m.awaitsData = m.keepsData && !m.ownsData && m.active()
 	m.pinned = m.pinned || m.ownsData
+}
+
+// The reasons of the condition DataInReplicas.
+const (
+	reasonDataInTemplate = "NotOrdered"
+	reasonDataInUnits    = "UnitsKeepData" // the templates do not show it
+)
+
+// observeReplicaData finds out which templates give their units lasting data. An application's Needs can hide that from a template, as by
+// reading the unit's name. Then only the units tell, and the set's condition remembers them while there are none.
+func (s *snapshot) observeReplicaData(current, stable *agent.Needs) {
+	s.replicasKeepData, s.stableKeepsData = current.Data.Keep, stable.Data.Keep
+	if s.replicasKeepData || s.stableKeepsData {
+		return
+	}
+
+	if active := filter(s.members, (*member).active); len(active) > 0 {
+		s.hidesData = !slices.ContainsFunc(active, func(m *member) bool { return !m.keepsData })
+		return
+	}
+	c := meta.FindStatusCondition(s.set.Status.Conditions, agentapi.DataInReplicas)
+	s.hidesData = c != nil && c.Reason == reasonDataInUnits
 }
 
 // holdsPlace reports whether a unit has ended, and must not be replaced with an empty one. One that was never pinned has ended under an
@@ -75,16 +103,29 @@ func (m *member) holdsPlace() bool { return m.ownsData && m.class == ended && m.
 // rollsOutByDeletion reports whether a user drives the rollout. A stable unit in place of a deleted one would have to be deleted again.
 func (r *replicas) rollsOutByDeletion() bool {
 	ownsOldData := func(m *member) bool { return m.ownsData && !r.updated(m) }
-	return !r.halted && (r.stableKeepsData || slices.ContainsFunc(r.members, ownsOldData))
+	stableHasData := r.stableKeepsData || r.hidesData || slices.ContainsFunc(r.members, ownsOldData)
+	return !r.halted && stableHasData
 }
 
 // spareOwnData completes the plan of a set whose replicas own data.
 func (r *replicas) spareOwnData() {
-	if !slices.ContainsFunc(r.members, func(m *member) bool { return m.ownsData }) {
+	if !slices.ContainsFunc(r.members, func(m *member) bool { return m.ownsData || m.awaitsData }) {
 		return
 	}
+
+	// An old unit that has yet to start can still go without a decision. It must go before its successor comes, or both get a directory.
+	if r.rollsOutByDeletion() {
+		for _, m := range filter(r.members, func(m *member) bool { return m.awaitsData && m.stays() }) {
+			if r.outdated(m) && !r.lacksAgents(m) {
+				r.removeOutgoing(m)
+			}
+		}
+	}
+
+	// Such a unit keeps its place even if this plan removes it: the deletion fails if the unit has started since it was read.
 	placed := count(r.members, func(m *member) bool {
-		return m.holdsPlace() || (m.stays() && (m.ownsData || !r.outgoing(m)))
+		keepsPlace := m.stays() && (m.ownsData || !r.outgoing(m))
+		return keepsPlace || m.holdsPlace() || m.awaitsData
 	})
 	r.creations = r.creations[:min(len(r.creations), int(max(0, r.status.DesiredReplicas-placed)))]
 
@@ -114,14 +155,17 @@ func (r *report) describeDataDecision() string {
 
 // writeReplicaData sets or removes the condition DataInReplicas.
 func (r *report) writeReplicaData() {
-	if !r.replicasKeepData && !slices.ContainsFunc(r.members, func(m *member) bool { return m.ownsData }) {
+	if !r.replicasKeepData && !r.hidesData && !slices.ContainsFunc(r.members, func(m *member) bool { return m.ownsData }) {
 		meta.RemoveStatusCondition(&r.status.Conditions, agentapi.DataInReplicas)
 		return
 	}
-	adoption := strings.TrimSuffix(fmt.Sprintf("data adopt %s/%s -n %s", r.setKind, r.set.Name, r.set.Namespace), " -n ")
 	const text = "it has only replicas, so it cannot replace or remove its units without losing their lasting data; " +
-		"to keep the data, delete the set, create it again with spec.ordered, and run %q; " +
+		"to keep the data, delete the set, create it again with spec.ordered, and run %s; " +
 		`if the data is only a cache, give the set the annotation %s: "true"`
-	message := fmt.Sprintf(text, adoption, agentapi.DisposableDataAnnotation)
-	r.setCondition(agentapi.DataInReplicas, metav1.ConditionTrue, "NotOrdered", message)
+	message := fmt.Sprintf(text, r.command("data adopt"), agentapi.DisposableDataAnnotation)
+	reason := reasonDataInTemplate
+	if r.hidesData {
+		reason = reasonDataInUnits
+	}
+	r.setCondition(agentapi.DataInReplicas, metav1.ConditionTrue, reason, message)
 }

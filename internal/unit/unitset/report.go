@@ -210,7 +210,7 @@ func (r *report) describeUnits() string {
 
 	switch {
 	case r.late && s.Progress.Time == nil: // see repeatsStall
-		text += "; this template has stalled before, so it replaces no unit until you run " + overrule
+		text += "; this template has stalled before, so it replaces no unit until you run " + r.overrule()
 	case s.Progress != nil && r.scaledToZero():
 		text += "; the template has to prove itself when the set is scaled up"
 	}
@@ -258,14 +258,6 @@ func (r *report) describeWorse() string {
 		text += "; the set has gone back to that, but its spec has not"
 	}
 
-	undo := fmt.Sprintf(`correct the template, restore it with "rollout undo --to-revision %d"`, r.stable.Number)
-	return text + "; " + r.unlessOwned(undo) + ", or overrule this with " + overrule
-}
-
-// unlessOwned returns the advice to undo a rollout, or names the controller that would restore the template after that.
-func (r *report) unlessOwned(undo string) string {
-	if owner := metav1.GetControllerOf(r.set); owner != nil {
-		return fmt.Sprintf("correct the template through %s %s", owner.Kind, owner.Name)
-	}
-	return undo
+	undo := "correct the template, restore it with " + r.command("rollout undo", "--to-revision", fmt.Sprint(r.stable.Number))
+	return text + "; " + r.unlessOwned(undo) + ", or overrule this with " + r.overrule()
 }

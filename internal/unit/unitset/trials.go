@@ -42,5 +42,6 @@ func (a *assessment) awaitRepair(place string, trials int32) string {
 	if !waits || trials >= a.status.Progress.UnavailableReplicas {
 		return ""
 	}
-	return fmt.Sprintf("%s is down too, and gets this template once that has lasted %s, or you run %s", place, deadlineOf(a.set), overrule)
+	const text = "%s is down too, and gets this template once that has lasted %s, or you run %s"
+	return fmt.Sprintf(text, place, deadlineOf(a.set), a.overrule())
 }

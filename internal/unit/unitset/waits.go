@@ -137,8 +137,6 @@ func (r *report) describeCapacity() string {
 	return ""
 }
 
-const overrule = `"rollout continue"`
-
 func (r *report) describeDrain() string {
 	// An ordered set cannot return such a member to the stable template: see withdraw.
 	holdsDrain := func(m *member) bool {
@@ -146,9 +144,9 @@ func (r *report) describeDrain() string {
 	}
 	switch m := find(r.members, holdsDrain); {
 	case m != nil:
-		return m.name() + " has lasting data, so it keeps this template and holds up the drain: " + r.unlessOwned(`run "rollout undo"`)
+		return m.name() + " has lasting data, so it keeps this template and holds up the drain: " + r.adviseUndo()
 	case r.yields:
-		return "it makes no progress, so a drain goes first, unless you run " + overrule
+		return "it makes no progress, so a drain goes first, unless you run " + r.overrule()
 	}
 	return ""
 }
@@ -172,11 +170,11 @@ func (r *report) describeRequests() string {
 	switch {
 	case r.verdict != awaitsRequests || r.untried: // until a unit is available, overruling would change nothing
 	case r.late && r.requests.Text != "":
-		return fmt.Sprintf("%s: to proceed without that evidence, run %s", r.requests.Text, overrule)
+		return fmt.Sprintf("%s: to proceed without that evidence, run %s", r.requests.Text, r.overrule())
 	case r.retainsUnits():
-		return `the old units stay until requests show that this template is as good: see "explain" before you run ` + overrule
+		return `the old units stay until requests show that this template is as good: see "explain" before you run ` + r.overrule()
 	case r.requests.Unserved:
-		return `the set has traffic, and this template has yet to serve a request: see "explain" before you run ` + overrule
+		return `the set has traffic, and this template has yet to serve a request: see "explain" before you run ` + r.overrule()
 	}
 	return ""
 }
@@ -194,7 +192,7 @@ func (r *report) describeFailedAgents() string {
 	}
 	if m := find(r.members, (*member).suspect); m != nil {
 		const format = "the agent %s has stopped responding since it got this template: wait until it returns or is lost, or run %s"
-		clauses = append(clauses, fmt.Sprintf(format, m.status.Agent, overrule))
+		clauses = append(clauses, fmt.Sprintf(format, m.status.Agent, r.overrule()))
 	}
 	return strings.Join(clauses, "; ")
 }
