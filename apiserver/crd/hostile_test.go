@@ -29,7 +29,7 @@ func TestHostileSchemas(t *testing.T) {
 	for name, c := range map[string]struct{ schema, want string }{
 		"deep":       {nested(150), "at most"},
 		"wide":       {"x: {type: string, allOf: [" + strings.Repeat("{}, ", 21_000) + "{}]}", "at most"},
-		"rules":      {many.String(), "Too many: 1"},
+		"rules":      {many.String(), "Too many: 1100: must have at most 1000 rules in x-kubernetes-validations"},
 		"recursion":  {"x: {$ref: '#/definitions/x'}", "$ref is not supported"},
 		"pattern":    {"x: {type: string, pattern: '" + strings.Repeat("(a{0,1000}){0,1000}", 3) + "'}", "must be a valid regular expression"},
 		"expression": {"x: {type: string, x-kubernetes-validations: [{rule: '" + strings.Repeat("(", 5000) + "self" + strings.Repeat(")", 5000) + " == 1'}]}", "compilation failed"},

@@ -64,7 +64,9 @@ func checkStructure(env func() (*expr.Env, error), p *JSONSchemaProps, at *field
 		return nil, nil, err
 	}
 	if n := root.countRules(); n > maxRules {
-		return nil, field.ErrorList{field.TooMany(at, n, maxRules)}, nil
+		tooMany := field.TooMany(at, n, maxRules)
+		tooMany.Detail = fmt.Sprintf("must have at most %d rules in x-kubernetes-validations, at all levels together", maxRules)
+		return nil, field.ErrorList{tooMany}, nil
 	}
 	return root, checkDefaults(env, root, at), nil
 }
