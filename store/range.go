@@ -29,19 +29,25 @@ func limit(end []byte) string {
 	return ""
 }
 
+// scan calls visit for the newest version of each key of the range, which may be a tombstone or later than the view, until it returns
+// false.
+func (v *view) scan(start, end []byte, descending bool, visit func(newest *mvcc.Version) bool) {
+	from, to := mvcc.Text(start), limit(end)
+	switch {
+	case len(end) == 0:
+		if newest := v.items.Get(from); newest != nil {
+			visit(newest)
+		}
+	case descending:
+		v.items.Descend(to, func(newest *mvcc.Version) bool { return newest.Name() >= from && visit(newest) })
+	default:
+		v.items.Ascend(from, func(newest *mvcc.Version) bool { return (to == "" || newest.Name() < to) && visit(newest) })
+	}
+}
+
 // ascend calls visit for each key of the range that exists at revision, in order, until it returns false.
 func (v *view) ascend(start, end []byte, revision int64, visit func(*mvcc.Version) bool) {
-	if len(end) == 0 {
-		if at := v.items.Get(mvcc.Text(start)).At(revision); at != nil {
-			visit(at)
-		}
-		return
-	}
-	to := limit(end)
-	v.items.Ascend(mvcc.Text(start), func(newest *mvcc.Version) bool {
-		if to != "" && newest.Name() >= to {
-			return false
-		}
+	v.scan(start, end, false, func(newest *mvcc.Version) bool {
 		at := newest.At(revision)
 		return at == nil || visit(at)
 	})
@@ -49,12 +55,9 @@ func (v *view) ascend(start, end []byte, revision int64, visit func(*mvcc.Versio
 
 // rangeAt serves a range whose revision is readable.
 func (v *view) rangeAt(req *RangeRequest) RangeResult {
-	revision := req.Revision
-	if revision == 0 {
-		revision = v.revision
-	}
+	revision := cmp.Or(req.Revision, v.revision)
 	res := RangeResult{Revision: v.revision}
-	ordered := req.ordered()
+
 	// At the newest revision the tree knows how many keys there are.
 	known := len(req.End) > 0 && revision == v.revision
 	if known {
@@ -64,52 +67,93 @@ func (v *view) rangeAt(req *RangeRequest) RangeResult {
 		}
 		if !req.bounded() {
 			n := res.Count
-			if ordered && req.Limit > 0 {
+			if req.Limit > 0 {
 				n = min(n, req.Limit)
 			}
 			res.KVs = make([]KV, 0, n)
 		}
 	}
-	matched := int64(0)
-	v.ascend(req.Key, req.End, revision, func(at *mvcc.Version) bool {
+
+	// The tree yields keys in either order. For any other order, the last key may be the first of the result.
+	byKey, best := req.SortBy == SortByKey, ranking{by: req.SortBy, descending: req.SortDescend, limit: req.Limit}
+	var matched int64
+	v.scan(req.Key, req.End, byKey && req.SortDescend, func(newest *mvcc.Version) bool {
+		at := newest.At(revision)
+		if at == nil {
+			return true
+		}
 		if !known {
 			res.Count++
 		}
 		if req.CountOnly || !req.within(at) {
 			return true
 		}
+
 		matched++
-		if ordered && req.Limit > 0 && matched > req.Limit {
+		res.More = req.Limit > 0 && matched > req.Limit
+		switch {
+		case !byKey:
+			best.add(at)
+		case res.More:
 			return !known
+		default:
+			res.KVs = append(res.KVs, req.result(at))
 		}
-		kv := KV(at.KV)
-		if req.KeysOnly && req.SortBy != SortByValue {
-			kv.Value = nil
-		}
-		res.KVs = append(res.KVs, kv)
 		return true
 	})
-	if !ordered {
-		slices.SortStableFunc(res.KVs, func(a, b KV) int {
-			order := req.SortBy.compare(&a, &b)
-			if req.SortDescend {
-				return -order
-			}
-			return order
-		})
-	}
-	if req.Limit > 0 && matched > req.Limit {
-		res.KVs, res.More = res.KVs[:req.Limit:req.Limit], true
-	}
-	if req.KeysOnly && req.SortBy == SortByValue {
-		for i := range res.KVs {
-			res.KVs[i].Value = nil
-		}
+
+	for _, at := range best.sorted() {
+		res.KVs = append(res.KVs, req.result(at))
 	}
 	return res
 }
 
-// ordered reports whether the result is in the tree's order.
+// result returns a version as the range asks for it.
+func (r *RangeRequest) result(at *mvcc.Version) KV {
+	kv := KV(at.KV)
+	if r.KeysOnly {
+		kv.Value = nil
+	}
+	return kv
+}
+
+// ranking keeps the versions that sort first. Equal ones stay in the order in which they were added.
+type ranking struct {
+	by         SortTarget
+	descending bool
+	limit      int64 // 0 means all
+
+	kept []*mvcc.Version // fewer than twice the limit
+	last *mvcc.Version   // of the result so far, once that has been full
+}
+
+func (r *ranking) add(v *mvcc.Version) {
+	if r.last != nil && r.compare(v, r.last) >= 0 {
+		return
+	}
+	r.kept = append(r.kept, v)
+	if r.limit > 0 && int64(len(r.kept))/2 >= r.limit {
+		r.last = r.sorted()[r.limit-1]
+	}
+}
+
+// sorted drops the versions beyond the limit, and returns the others.
+func (r *ranking) sorted() []*mvcc.Version {
+	slices.SortStableFunc(r.kept, r.compare)
+	if r.limit > 0 && int64(len(r.kept)) > r.limit {
+		r.kept = r.kept[:r.limit]
+	}
+	return r.kept
+}
+
+func (r *ranking) compare(a, b *mvcc.Version) int {
+	if r.descending {
+		a, b = b, a
+	}
+	return r.by.compare(borrowKV(a), borrowKV(b))
+}
+
+// ordered reports whether the result is in ascending order of keys.
 func (r *RangeRequest) ordered() bool { return r.SortBy == SortByKey && !r.SortDescend }
 
 // bounded reports whether there are bounds on revisions.

@@ -3,7 +3,9 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -104,5 +106,46 @@ func TestCounts(t *testing.T) {
 		}
 		require.NoError(t, st.renew())
 		checkCounts(t, &st.view, names)
+	}
+}
+
+// TestSortedRanges compares each order and limit with a stable sort of all keys.
+func TestSortedRanges(t *testing.T) {
+	random := rand.New(rand.NewPCG(3, 4))
+	st := newState()
+	name := func() []byte { return fmt.Appendf(nil, "/%03d", random.IntN(400)) }
+	for range 2000 {
+		cmd := command{kind: commandTxn, put: PutRequest{Key: name(), Value: []byte{byte(random.IntN(8))}}}
+		if random.IntN(5) == 0 {
+			cmd.txn = &Txn{Then: []Op{{Delete: &DeleteRequest{Key: name()}}}}
+		}
+		require.NoError(t, st.apply(&cmd, 1).err)
+	}
+
+	targets := []SortTarget{SortByKey, SortByVersion, SortByCreate, SortByMod, SortByValue}
+	for range 1500 {
+		req := RangeRequest{
+			Key: name(), End: [][]byte{name(), {0}, nil}[random.IntN(3)],
+			Revision: random.Int64N(2) * random.Int64N(st.revision), MaxCreateRevision: random.Int64N(2) * random.Int64N(st.revision),
+		}
+		want := st.rangeAt(&req)
+
+		req.SortBy, req.SortDescend, req.KeysOnly = targets[random.IntN(len(targets))], random.IntN(2) == 0, random.IntN(2) == 0
+		req.Limit = []int64{0, 1, 2, 7, 100, math.MaxInt64}[random.IntN(6)]
+		slices.SortStableFunc(want.KVs, func(a, b KV) int {
+			if req.SortDescend {
+				return req.SortBy.compare(&b, &a)
+			}
+			return req.SortBy.compare(&a, &b)
+		})
+		if want.More = req.Limit > 0 && int64(len(want.KVs)) > req.Limit; want.More {
+			want.KVs = want.KVs[:req.Limit]
+		}
+		for i := range want.KVs {
+			if req.KeysOnly {
+				want.KVs[i].Value = nil
+			}
+		}
+		require.Equal(t, want, st.rangeAt(&req), "%+v", req)
 	}
 }

@@ -69,11 +69,22 @@ func treeVersions(t *Tree, from string) (all treeModel) {
 	return all
 }
 
+// versionsBelow returns what Descend visits, in ascending order.
+func versionsBelow(t *Tree, key string) (all treeModel) {
+	t.Descend(key, func(v *Version) bool {
+		all = append(all, v)
+		return true
+	})
+	slices.Reverse(all)
+	return all
+}
+
 // checkTree compares a tree, as it was at a revision, with its model.
 func checkTree(t *testing.T, tr *Tree, revision int64, m treeModel, probes []string) {
 	t.Helper()
 	require.Equal(t, len(m), tr.n)
 	require.True(t, slices.Equal(m, treeVersions(tr, "").upTo(revision)))
+	require.True(t, slices.Equal(m, versionsBelow(tr, "").upTo(revision)))
 	require.Equal(t, m.live(), tr.Count("", ""))
 	for p, key := range probes {
 		i, found := m.find(key)
@@ -85,6 +96,9 @@ func checkTree(t *testing.T, tr *Tree, revision int64, m treeModel, probes []str
 			require.Nil(t, tr.Find(key), "%q", key)
 		}
 		require.True(t, slices.Equal(m[i:], treeVersions(tr, key).upTo(revision)), "from %q", key)
+		if key != "" {
+			require.True(t, slices.Equal(m[:i], versionsBelow(tr, key).upTo(revision)), "below %q", key)
+		}
 		require.Equal(t, m[i:].live(), tr.Count(key, ""), "from %q", key)
 		end := probes[(p+7)%len(probes)]
 		j, _ := m.find(end)
