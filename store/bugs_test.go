@@ -78,7 +78,7 @@ var knownBugs = []mutant.Edit{
 				_ = (`},
 	{"state.go", "		if prev != nil {\n			st.detach(", `		if prev != nil && !bug("key dies with the lease it had before") {
 			st.detach(`},
-	{"watcher.go", "		w.cursor, err = logOf(s).Open(w.start, ", `		from := w.start
+	{"watcher.go", "		w.cursor, err = logOf(s).Open(from, ", `
 		if bug("off by one in watch resume") && req.Revision > 0 {
 			from++
 		}

@@ -443,9 +443,18 @@ func (st *state) trim(key string, revision int64) {
 
 // history returns the changes of the revisions from from to to, all of which are known and not compacted: not more
 // than limit revisions, unless that is 0.
-func (v *view) history(from, to int64, limit int) (changes []change) {
-	i := sort.Search(len(v.touched), func(i int) bool { return v.touched[i].ModRevision >= from })
-	for _, at := range v.touched[i:] {
+func (v *view) history(from, to int64, limit int) []change {
+	return changesOf(v.touchedSince(from), to, limit)
+}
+
+// touchedSince returns the versions from a revision on, which is not compacted, in the order in which they were made.
+func (v *view) touchedSince(from int64) []*mvcc.Version {
+	return v.touched[sort.Search(len(v.touched), func(i int) bool { return v.touched[i].ModRevision >= from }):]
+}
+
+// changesOf is history for versions that are in the order in which they were made.
+func changesOf(versions []*mvcc.Version, to int64, limit int) (changes []change) {
+	for _, at := range versions {
 		if at.ModRevision > to {
 			break
 		}

@@ -109,6 +109,7 @@ type Watcher struct {
 	seen   int64 // the revision up to which everything was delivered
 
 	initial *WatchBatch // nil once it is delivered
+	backlog backlog     // precedes the cursor
 	// led and release are the results of Store.WithLeader, or nil without RequireLeader.
 	led     context.Context
 	release context.CancelFunc
@@ -147,8 +148,9 @@ func (w *Watcher) open(ctx context.Context) error {
 		if err := s.checkWatchStart(ctx, v, req); err != nil {
 			return err
 		}
-		w.start = cmp.Or(req.Revision, v.revision+1)
-		w.cursor, err = logOf(s).Open(w.start, req.selector())
+		w.start, w.backlog = cmp.Or(req.Revision, v.revision+1), v.backlogOf(&req)
+		from := max(w.start, w.backlog.last+1)
+		w.cursor, err = logOf(s).Open(from, req.selector())
 		if req.Revision == 0 && errors.Is(err, ErrCompacted) {
 			continue // a compaction has overtaken the view
 		}
@@ -206,6 +208,15 @@ func (w *Watcher) next(read func() ([]watch.Event[Event], int64, error)) (WatchB
 		w.initial = nil
 		w.store.metrics.gave(len(batch.Events))
 		return *batch, nil
+	}
+	for w.backlog.next != 0 {
+		events, revision, err := w.backlog.read(w.store.current.Load())
+		if err != nil {
+			return WatchBatch{}, w.end(err)
+		}
+		if batch := w.batch(events, revision); len(batch.Events) > 0 {
+			return batch, nil
+		}
 	}
 	for {
 		events, revision, err := read()

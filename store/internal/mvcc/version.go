@@ -63,6 +63,14 @@ func (v *Version) At(revision int64) *Version {
 	return v
 }
 
+// CountSince returns how many of this version and the earlier ones are of revision or later.
+func (v *Version) CountSince(revision int64) int {
+	if earlier := v.UpTo(revision - 1); earlier != nil {
+		return int(v.Depth - earlier.Depth)
+	}
+	return int(v.Depth) + 1
+}
+
 // Before returns the previous version, or nil if the key did not exist then or that version is no longer known.
 func (v *Version) Before() *Version {
 	if v.Prev == nil || v.Prev.Tombstone() {
