@@ -26,13 +26,13 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type plane struct {
-	t      *testing.T
+	t      testing.TB
 	server *apiserver.Server
 	client client.Client
 	notes  map[string]string // of the last write that was accepted
 }
 
-func start(t *testing.T, more ...*kind.Kind) *plane {
+func start(t testing.TB, more ...*kind.Kind) *plane {
 	p := &plane{t: t}
 	st, err := store.Open(context.Background(), store.Config{})
 	require.NoError(t, err)

@@ -76,19 +76,18 @@ func (v *Review) Evaluate(ctx context.Context, in Input) (*Evaluation, error) {
 	}
 	sent := v.Sent(in.Kind)
 	e := &Evaluation{variables: in.Variables, costs: &costs{left: in.Budget}}
-	later := sync.OnceValue[ref.Val]
 	e.values = map[string]any{
-		varObject: later(func() ref.Val { return value(sent, obj) }),
-		varOld:    later(func() ref.Val { return value(sent, old) }),
-		varParams: later(func() ref.Val { return value(nil, in.Params) }),
-		varRequest: later(func() ref.Val {
+		varObject: v.show(shown{name: varObject, kind: in.Kind}, func() ref.Val { return value(sent, obj) }),
+		varOld:    v.show(shown{name: varOld, kind: in.Kind}, func() ref.Val { return value(sent, old) }),
+		varParams: sync.OnceValue(func() ref.Val { return value(nil, in.Params) }),
+		varRequest: v.show(shown{name: varRequest, kind: in.Kind}, func() ref.Val {
 			r, err := v.Describe(in.Kind)
 			if err != nil {
 				return types.WrapErr(err)
 			}
 			return plain(r)
 		}),
-		varNamespace: later(func() ref.Val {
+		varNamespace: v.show(shown{name: varNamespace, namespace: in.Namespace}, func() ref.Val {
 			if in.Namespace == nil {
 				return types.NullValue
 			}
@@ -104,6 +103,27 @@ func (v *Review) Evaluate(ctx context.Context, in Input) (*Evaluation, error) {
 	})
 	e.bindVariables(ctx)
 	return e, nil
+}
+
+// shown identifies the value of a variable among the evaluations of a review.
+type shown struct {
+	name      string
+	kind      *kind.Kind        // the version, if the value depends on that
+	namespace *corev1.Namespace // likewise; match conditions see none
+}
+
+// show returns a variable that is converted when an expression first uses it. All policies and webhooks of a review share the result, until
+// one replaces the object: converting a pod costs far more than most expressions.
+func (v *Review) show(key shown, convert func() ref.Val) func() ref.Val {
+	return func() ref.Val {
+		if v.shown[key] == nil {
+			if v.shown == nil {
+				v.shown = map[shown]ref.Val{}
+			}
+			v.shown[key] = convert()
+		}
+		return v.shown[key]
+	}
 }
 
 // WithoutAuthorizer returns an evaluation with the same inputs and the same budget in which nothing can use authorizer, not even

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/google/cel-go/common/types/ref"
 	admissionv1 "k8s.io/api/admission/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -27,6 +28,7 @@ type Review struct {
 	forms     map[*kind.Kind]*form // the objects in other versions than the request's
 	namespace *corev1.Namespace    // once it was asked for
 	decisions map[expr.Check]expr.Decision
+	shown     map[shown]ref.Val // see show
 }
 
 // form is what a request writes, in some version.
@@ -133,7 +135,7 @@ func (v *Review) Replace(ctx context.Context, k *kind.Kind, obj kind.Instance) e
 			return err
 		}
 	}
-	v.Object, v.AsSent, v.forms = obj, nil, nil
+	v.Object, v.AsSent, v.forms, v.shown = obj, nil, nil, nil
 	return nil
 }
 
