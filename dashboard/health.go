@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // tone is the severity of a state, from unknown to worst.
@@ -55,11 +56,11 @@ func (c condition) Tone() tone {
 	negative := endsIn("Pressure", "Failed", "Failure", "Error", "Degraded", "Stalled", "Unavailable", "NotReady", "Unhealthy")
 	positive := !negative && (endsIn("Ready", "Available", "Healthy", "Synced", "Reconciled") ||
 		slices.Contains([]string{"Established", "PodScheduled", "Accepted", "Programmed", "ResolvedRefs"}, c.Type))
-	underWay := []string{agentapi.RollingOut, agentapi.Scaling, agentapi.WaitingForBusy, agentapi.Paused}
+	_, isUnderWay := unitset.UnderWay(c.Reason)
 	switch {
 	case c.Reason == "PodCompleted":
 		return neutral
-	case c.Type == agentapi.Ready && c.Status == "False" && slices.Contains(underWay, c.Reason): // see rollout.health
+	case c.Type == agentapi.Ready && c.Status == "False" && isUnderWay: // see rollout.health
 		return neutral
 	case c.Type == agentapi.Ready && c.Reason == agentapi.WaitingForAgents:
 		return warning

@@ -28,6 +28,7 @@ func TestAssess(t *testing.T) {
 		{cells{"State": "Transferring"}, nil, health{neutral, "Transferring", ""}},
 		{cells{"Ready": "2/2"}, []condition{{Type: "Ready", Status: "False", Reason: "WaitingForBusyUnits"}}, health{good, "Ready", ""}},
 		{cells{"Ready": "1/2"}, []condition{{Type: "Ready", Status: "False", Reason: "UnitsFailing"}}, health{bad, "UnitsFailing", ""}},
+		{cells{"Ready": "2/2"}, []condition{{Type: "Ready", Status: "False", Reason: "WaitingForDrain"}}, health{good, "Ready", ""}},
 		{nil, nil, health{}},
 	} {
 		require.Equal(t, c.want, assess(func(column string) string { return c.cells[column] }, c.conditions), "%v", c.cells)

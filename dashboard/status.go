@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // wireSpec is the part of any kind's spec that decides its health.
@@ -110,14 +111,14 @@ func (r *rollout) health() health {
 // change returns the health of an object whose condition Ready says that it is only changing, and otherwise the zero value. Such an object
 // may lack available units for a moment; the list of problems reports it if that lasts.
 func (s *wireStatus) change() (h health) {
-	states := map[string]string{
-		agentapi.RollingOut: "Rolling out", agentapi.Scaling: "Scaling", agentapi.Progressing: "Progressing",
-		agentapi.WaitingForBusy: "Waiting for busy units", agentapi.Paused: "Paused",
-	}
 	for _, c := range s.Conditions {
+		state, isUnderWay := unitset.UnderWay(c.Reason)
+		if c.Reason == agentapi.Progressing { // as WithReadyCondition reports for any kind
+			state, isUnderWay = c.Reason, true
+		}
 		switch {
-		case c.Type == agentapi.Ready && c.Status == "False" && states[c.Reason] != "":
-			h = health{Tone: warning, State: states[c.Reason], Message: c.Message}
+		case c.Type == agentapi.Ready && c.Status == "False" && isUnderWay:
+			h = health{Tone: warning, State: state, Message: c.Message}
 		case c.Type != agentapi.Available && c.Tone() == bad:
 			return health{}
 		}

@@ -67,6 +67,20 @@ func TestSets(t *testing.T) {
 	}
 }
 
+func TestWhichWaitsAreProblems(t *testing.T) {
+	for reason, isProblem := range map[string]bool{
+		agentapi.RollingOut: false, agentapi.Scaling: false, agentapi.Paused: false, agentapi.WaitingForBusy: false,
+		agentapi.WaitingForDrain: false, agentapi.WaitingForAgents: true, agentapi.WaitingForData: true, "": true,
+	} {
+		set := &anySet{}
+		set.Status.Conditions = []metav1.Condition{{Type: agentapi.Ready, Status: metav1.ConditionFalse, Reason: reason}}
+		require.Equal(t, isProblem, len(judgeSet(cluster, set, nil, now)) > 0, "a set with %q", reason)
+
+		owner := []condition{{Type: agentapi.Ready, Status: "False", Reason: reason}}
+		require.Equal(t, isProblem, len(judgeConditions(cluster, owner)) > 0, "an owner with %q", reason)
+	}
+}
+
 func TestOnlyAMachineMakesATenantsSetAFailure(t *testing.T) {
 	noPlace := agent.UnitStatus{Phase: agent.Waiting, Reason: unitstatus.ReasonUnschedulable}
 	displaced := agent.UnitStatus{Phase: agent.Waiting, Reason: unitstatus.ReasonUnschedulable, Starts: 1}

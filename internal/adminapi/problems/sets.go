@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
 )
@@ -80,7 +81,8 @@ func isLost(s *agent.UnitStatus) bool { return s.AgentLost || s.Reason == unitst
 
 // isUnderWay reports whether the reason of a condition means that its object is only changing.
 func isUnderWay(reason string) bool {
-	return slices.Contains([]string{agentapi.RollingOut, agentapi.Scaling, agentapi.WaitingForBusy, agentapi.Paused}, reason)
+	_, ok := unitset.UnderWay(reason)
+	return ok
 }
 
 // servesNothing reports whether a set wants units, and has none that is available or could wake. A new set has until its progress

@@ -277,7 +277,7 @@ var rules = []rule{
 	{"internal/adminapi/problems", []string{
 		"agent", "apiserver/client", "apiserver/kind", "controller", "store", "internal/adminapi", "internal/agentapi",
 		"internal/collection/shortlist", "internal/rungroup", "internal/unit/unitstate", "internal/unit/unitstatus",
-		"internal/agentapi/gatewayapi", "internal/unit/evidence",
+		"internal/agentapi/gatewayapi", "internal/unit/evidence", "internal/unit/unitset",
 	}, "it judges values, also in the command line"},
 	{"internal/adminapi", []string{"internal/agentapi", "internal/conn/wellknown"},
 		"control planes and their command line both import these types"},
@@ -453,7 +453,7 @@ var rules = []rule{
 		"it joins units with dataplanes, so that neither links the other"},
 	{"dashboard", []string{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
-		"internal/agentapi/gatewayapi",
+		"internal/agentapi/gatewayapi", "internal/unit/unitset",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
 		"app", "controller", "internal/assembly", "internal/conn/shares", "internal/host/hostnet", "internal/host/memlimit",

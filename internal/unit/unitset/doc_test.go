@@ -37,6 +37,14 @@ func TestThePagesListTheWaitsInOrder(t *testing.T) {
 	require.Equal(t, names, matchesIn(t, "../../../docs/sets.md", `^\| \d+\. ([\w ]+) \|`))
 }
 
+func TestTheManualListsTheWaitsThatAreNoProblem(t *testing.T) {
+	listed := matchesIn(t, "../../../docs/problems.md", "`(WaitingFor\\w+)`")
+	for _, w := range waits {
+		_, isUnderWay := UnderWay(w.reason)
+		require.Equal(t, slices.Contains(listed, w.reason), isUnderWay, w.name)
+	}
+}
+
 // marksIn returns the columns that have an x in a row of a table of the package comment, as a word of 0 and 1.
 func marksIn(t *testing.T, row string, columns ...int) (marks string) {
 	rows := matchesIn(t, "doc.go", `^//\t(`+row+` .*)`)

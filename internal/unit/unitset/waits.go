@@ -22,6 +22,9 @@ type wait struct {
 	holds  func(*report) bool
 	reason string
 
+	// A set with that reason is under way, and shown as being in this state. Without one, the wait is a problem of the set.
+	state string
+
 	pausesDeadline func(*report) bool
 }
 
@@ -39,20 +42,40 @@ var waits = []wait{
 	{name: "Capacity", describe: (*report).describeCapacity},
 	{
 		name: "A drain", describe: (*report).describeDrain, aboutTemplate: true,
-		holds: func(r *report) bool { return r.yields }, reason: agentapi.WaitingForDrain,
+		holds: func(r *report) bool { return r.yields }, reason: agentapi.WaitingForDrain, state: "Waiting for a drain",
 		pausesDeadline: (*report).awaitsDrain,
 	},
 	{name: "Requests", describe: (*report).describeRequests, aboutTemplate: true, pausesDeadline: (*report).awaitsTraffic},
 	{name: "Failed agents", describe: (*report).describeFailedAgents, aboutTemplate: true},
 	{name: "The proof", describe: (*report).describeProof, aboutTemplate: true},
 	{name: "Offline agents", holds: (*report).onlyOffline, reason: agentapi.WaitingForAgents, pausesDeadline: (*report).onlyOffline},
-	{name: "Busy units", holds: (*report).onlyBusy, reason: agentapi.WaitingForBusy, pausesDeadline: (*report).onlyBusy},
+	{
+		name:  "Busy units",
+		holds: (*report).onlyBusy, reason: agentapi.WaitingForBusy, state: "Waiting for busy units",
+		pausesDeadline: (*report).onlyBusy,
+	},
 	{name: "The size of a pool", describe: (*report).describeSpare},
 	{name: "A preparation", describe: (*report).describePreparation},
 	{
 		name: "A decision about data", describe: (*report).describeDataDecision,
 		holds: (*report).awaitsDataDecision, reason: agentapi.WaitingForData, pausesDeadline: (*report).awaitsDataDecision,
 	},
+}
+
+// UnderWay reports whether the reason of a condition means that a set is only changing, and returns that state in a few words. The
+// owners of sets repeat such reasons.
+func UnderWay(reason string) (state string, ok bool) {
+	switch reason {
+	case agentapi.RollingOut:
+		return "Rolling out", true
+	case agentapi.Scaling, agentapi.Paused:
+		return reason, true
+	}
+	at := slices.IndexFunc(waits, func(w wait) bool { return w.reason == reason && w.state != "" })
+	if at < 0 {
+		return "", false
+	}
+	return waits[at].state, true
 }
 
 // describeWaits returns the clauses of all that applies, each after a semicolon.
