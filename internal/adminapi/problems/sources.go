@@ -267,13 +267,15 @@ func (u *unitSources) dataOwner(unit kind.Instance) agentapi.DataOwner {
 }
 
 func (u *unitSources) judgeSet(obj kind.Instance, now time.Time) []finding {
+	owned := func() []kind.Instance { return u.units.table.ByIndex(byOwner, string(obj.GetUID())) }
 	units := func() (all []*agent.UnitStatus) {
-		for _, unit := range u.units.table.ByIndex(byOwner, string(obj.GetUID())) {
+		for _, unit := range owned() {
 			all = append(all, u.status(unit))
 		}
 		return all
 	}
-	findings := judgeSet(refer(u.sets.kind, obj), asSet(obj), units, now)
+	object, set := refer(u.sets.kind, obj), asSet(obj)
+	findings := append(judgeSet(object, set, units, now), judgeReplacements(object, set, owned, u.status, now)...)
 	for i, f := range findings {
 		if u.ofTenants && f.Cause == SetUnavailable {
 			findings[i] = blame(f, units())

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
 )
 
 const (
@@ -179,6 +181,8 @@ func (s *service) unfounded(x statusSample) statusSample {
 			return s.namesOnlyUnitsThatWereIll(p.Message, x.began)
 		case strings.HasPrefix(p.Message, "units in a crash loop"):
 			return afterFault && s.namesOnlyUnitsThatHaveFailed(p.Message, x.began)
+		case strings.HasPrefix(p.Message, "sets in a crash loop"):
+			return afterFault && s.namesOnlySetsThatHaveLostUnits(p.Message, x.began)
 		}
 		return false
 	})
@@ -193,15 +197,36 @@ func (s *service) namesOnlyUnitsThatWereIll(message string, at time.Time) bool {
 	return len(named) > 0 && !slices.ContainsFunc(named, func(in *instance) bool { return !in.illDuring(at.Add(-reportedFor), at) })
 }
 
+// loopListedFor is how long a crash loop may be listed after its last failure.
+const loopListedFor = 10*time.Minute + problemBound
+
 // namesOnlyUnitsThatHaveFailed reports whether each unit in a message has failed so recently that its crash loop may continue.
 func (s *service) namesOnlyUnitsThatHaveFailed(message string, at time.Time) bool {
-	const listedFor = 10*time.Minute + problemBound
 	named := s.record.find(func(in *instance) bool { return strings.Contains(message, in.unit.Name+" ") && !in.stoppedBy(at) })
 	isSteady := func(in *instance) bool {
 		failure := cmp.Or(s.record.latest(in.unit.UID), in.unit).Status.LastFailure()
-		return failure == nil || at.Sub(failure.At.Time) > listedFor
+		return failure == nil || at.Sub(failure.At.Time) > loopListedFor
 	}
 	return len(named) > 0 && !slices.ContainsFunc(named, isSteady)
+}
+
+// namesOnlySetsThatHaveLostUnits reports whether each set in a message has had two units that ended as failed, one of them recently.
+func (s *service) namesOnlySetsThatHaveLostUnits(message string, at time.Time) bool {
+	_, entries, _ := strings.Cut(message, ": ")
+	for entry := range strings.SplitSeq(entries, ", ") {
+		failed, isRecent := map[string]bool{}, false
+		for _, in := range s.record.find(func(in *instance) bool { return strings.HasSuffix(entry, "/"+in.app.name) }) {
+			status := cmp.Or(s.record.latest(in.unit.UID), in.unit).Status
+			if status.Phase == agent.Failed && status.EndedAt != nil {
+				failed[string(in.unit.UID)] = true
+				isRecent = isRecent || at.Sub(status.EndedAt.Time) <= loopListedFor
+			}
+		}
+		if len(failed) < 2 || !isRecent {
+			return false
+		}
+	}
+	return true
 }
 
 func (s *service) judgeCalm(x statusSample) {
