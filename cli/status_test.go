@@ -33,3 +33,9 @@ func TestStatusShowsTheList(t *testing.T) {
 	require.Regexp(t, `ago +5m +CrashLoop +gone`, text.stdout.String())
 	require.Regexp(t, `(?s)"list": \{.*"cause": "Later".*"unreadySets": \[\s*"x",\s*"y"`, u.run("status -o json").wait().stdout.String())
 }
+
+func TestExplainReportsThatHealthIsUnknown(t *testing.T) {
+	t.Parallel()
+	u := userOfMock(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"incomplete": "the list is outdated"}`) })
+	require.Equal(t, "Its health is unknown: the list is outdated\n", u.run("explain namespace/default").succeeds(t))
+}

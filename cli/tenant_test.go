@@ -25,6 +25,7 @@ import (
 type ranch struct {
 	t          *testing.T
 	kubeconfig string
+	dashboard  string        // its URL
 	proceed    chan struct{} // lets the controller go on with a barn whose box is "slow"
 }
 
@@ -113,7 +114,8 @@ func (r ranch) newUser(name, role string) ranch {
 // startRanch starts a server and an agent, and returns the administrator.
 func startRanch(t *testing.T) ranch {
 	admin := ranch{t: t, kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), proceed: make(chan struct{})}
-	s := admin.run("server --data-dir= --listen 127.0.0.1:0")
+	s := admin.run("server --data-dir= --listen 127.0.0.1:0 --dashboard 127.0.0.1:0")
+	admin.dashboard = s.await(t, `the dashboard is at (\S+)\n`)
 	s.await(t, `get boxes\n`)
 	join := "agent --name meadow --data-dir " + t.TempDir() + " " + admin.run("token create agent").succeeds(t)
 	start(t, admin.app(), "", strings.Fields(join)...)

@@ -43,7 +43,7 @@ func (v *viewer) objects(ctx context.Context, r *resource, namespace string) (*t
 	if r.Name() == "services" && r.check == nil {
 		t = v.withEndpoints(ctx, t, namespace)
 	}
-	return v.setProblems.markOwners(v.problemsIn(ctx, r, namespace).mark(r, t)), nil
+	return v.problemsIn(ctx, r, namespace).mark(r, t), nil
 }
 
 // table returns the current table at a path from tablePath.
@@ -121,16 +121,16 @@ func (v *viewer) catchUp(ctx context.Context, path string, old, head *table) *ta
 			return nil
 		}
 		quiet.Stop()
-		r, revision, err := t.decodeRow(newDecoder(change.Object.Rows[0]))
+		r, err := t.decodeRow(newDecoder(change.Object.Rows[0]))
 		if err != nil {
 			return nil
 		}
-		if revision > head.revision {
+		if r.revision > head.revision {
 			t.revision = head.revision
 			return &t
 		}
 		t.apply(r, change.Type == "DELETED")
-		t.revision = max(t.revision, revision-1) // more writes of the same transaction may follow
+		t.revision = max(t.revision, r.revision-1) // more writes of the same transaction may follow
 		quiet.Reset(watchQuiet)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/aymanbagabas/go-udiff/lcs"
-	"sigs.k8s.io/yaml"
 )
 
 const maxValueBytes = 8 << 10
@@ -53,8 +52,8 @@ func valueLines(value any) ([]string, error) {
 	case string:
 		return strings.Split(value, "\n"), nil
 	}
-	data, err := yaml.Marshal(value)
-	return strings.Split(strings.TrimSuffix(string(data), "\n"), "\n"), err
+	data, err := marshalYAML(value)
+	return strings.Split(strings.TrimSuffix(data, "\n"), "\n"), err
 }
 
 func truncateLines(lines []string) []string {

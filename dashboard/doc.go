@@ -8,7 +8,8 @@
 //
 // # Access
 //
-// A viewer logs in with a bearer token that the API server accepts. A proxy can send one in the Authorization header instead.
+// A viewer logs in with a bearer token that the API server accepts, or with one from the command "token create dashboard", which stands
+// for a client certificate. A proxy can send either in the Authorization header instead.
 // The dashboard has no credentials of its own: it sends the viewer's token with every request to the API server, so RBAC, audit
 // logging and API Priority and Fairness apply, and a token that expires or is revoked stops working at once. Tokens stay in this
 // process's memory; the browser gets a random session cookie. A session ends after 12 hours, at logout, and with the process.
@@ -23,8 +24,9 @@
 //
 // # Health
 //
-// The overview's verdict comes from the control plane's list of problems, and from Config.Health. An object with a problem is never
-// green, and none is while the list cannot be read. These also make an object amber or red, without changing the verdict:
+// The overview's verdict comes from the control plane's list of problems, and from Config.Health. An object is never green while it or
+// something that it owns has a problem, and none is while the list may lack problems. These also make an object amber or red, without
+// changing the verdict:
 //
 //   - A condition reports it, such as Ready=False, Synced=False, Degraded=True, or False with an error as its reason.
 //   - A column named Status, State, Phase, Ready or Healthy reports it. A unit's health comes from its status, regardless of its columns.

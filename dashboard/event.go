@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
+// maxEvents limits the tab of an object.
 const maxEvents = 200
 
 type event struct {
@@ -21,7 +22,7 @@ type event struct {
 	Object                corev1.ObjectReference
 	Last                  time.Time
 	Count                 int
-	Link                  string // to Object
+	Link                  string // to Object; only on the overview
 }
 
 // wireEvent is the part of a core Event that pages show.
@@ -47,8 +48,8 @@ func (w *wireEvent) event() *event {
 	}
 }
 
-// events returns the newest events that match, newest first.
-func (v *viewer) events(ctx context.Context, p *page, namespace string, match fields.Set) ([]event, error) {
+// events returns the events that match, newest first.
+func (v *viewer) events(ctx context.Context, namespace string, match fields.Set) ([]event, error) {
 	r := v.resources.byName("events")
 	if r == nil {
 		return nil, nil
@@ -65,16 +66,12 @@ func (v *viewer) events(ctx context.Context, p *page, namespace string, match fi
 	}
 	slices.Reverse(all) // names end in the time of creation, which orders those of one second
 	slices.SortStableFunc(all, func(a, b event) int { return b.Last.Compare(a.Last) })
-	all = all[:min(len(all), maxEvents)]
-	for i := range all {
-		all[i].Link = v.eventLink(p, &all[i])
-	}
 	return all, nil
 }
 
 // eventsOf leaves out the events of earlier objects with the same name.
 func (v *viewer) eventsOf(ctx context.Context, p *page, o *objectPage) ([]event, error) {
-	all, err := v.events(ctx, p, o.Namespace, fields.Set{"involvedObject.kind": p.Resource.Kind, "involvedObject.name": o.Name})
+	all, err := v.events(ctx, o.Namespace, fields.Set{"involvedObject.kind": p.Resource.Kind, "involvedObject.name": o.Name})
 	return slices.DeleteFunc(all, func(e event) bool {
 		return !slices.Contains([]types.UID{"", o.object.GetUID(), types.UID(o.Name)}, e.Object.UID) // a kubelet uses its node's name
 	}), err

@@ -48,20 +48,21 @@ func isAgent(r *row) bool {
 
 // addFleet adds the agents, the waiting units and the rollouts among the listed objects.
 func (v *viewer) addFleet(ctx context.Context, p *page, o *overview, listings []listing) {
-	var waiting []item
+	var waiting []resourceRow
 	for _, l := range listings {
 		if !l.resource.Namespaced && slices.ContainsFunc(l.table.rows, isAgent) {
 			o.Pools = append(o.Pools, v.pool(ctx, p, l))
 		}
 		for _, r := range l.table.rows {
 			if r.waiting {
-				waiting = append(waiting, item{Namespace: r.namespace, Name: r.name, Created: r.created, resource: l.resource})
+				waiting = append(waiting, resourceRow{resource: l.resource, row: r})
 			}
-			if r.rollout != nil && len(o.Rollouts) < overviewRows {
+			if r.rollout != nil {
 				o.Rollouts = append(o.Rollouts, rolloutRow{itemOf(p, l.resource, r), r.rollout})
 			}
 		}
 	}
+	o.Rollouts, o.MoreRollouts = first(o.Rollouts, overviewRows)
 	if len(o.Pools) > 0 || len(waiting) > 0 {
 		o.Queue = v.queue(ctx, p, waiting)
 	}
@@ -90,12 +91,16 @@ func (v *viewer) pool(ctx context.Context, p *page, l listing) pool {
 	return out
 }
 
-func (v *viewer) queue(ctx context.Context, p *page, waiting []item) *queue {
+func (v *viewer) queue(ctx context.Context, p *page, waiting []resourceRow) *queue {
+	// Times have whole seconds. Within one, the units were created, or tried by the scheduler, in the order of their last writes.
+	slices.SortStableFunc(waiting, func(a, b resourceRow) int {
+		return cmp.Or(a.row.created.Compare(b.row.created), cmp.Compare(a.row.revision, b.row.revision))
+	})
+
 	q := &queue{Total: len(waiting)}
-	slices.SortStableFunc(waiting, func(a, b item) int { return a.Created.Compare(b.Created) })
-	for _, unit := range waiting[:min(len(waiting), queueRows)] {
+	for _, each := range waiting[:min(len(waiting), queueRows)] {
+		unit := itemOf(p, each.resource, each.row)
 		row := waitingUnit{item: unit}
-		row.Kind, row.Link = unit.resource.Kind, p.ObjectLink(unit.resource, unit.Namespace, unit.Name)
 		if e, err := v.explain(ctx, unit.resource, unit.Namespace, unit.Name, 0); err == nil && e.Placement != nil {
 			row.Position, row.Health.Message = e.Placement.Position, e.Placement.Message
 		}

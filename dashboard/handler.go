@@ -140,9 +140,6 @@ func (v *viewer) fill(ctx context.Context, p *page) (err error) {
 		}
 	}
 	v.readProblems(ctx, p)
-	if p.Param("object") == "" { // an object's page has the object's namespace
-		v.readSetProblems(ctx, p.Namespace)
-	}
 	name := p.Param("kind")
 	switch {
 	case name == "" && p.Param("view") == "kinds":

@@ -17,6 +17,9 @@ const (
 	maxChanges  = 100
 )
 
+// updated is the action of a version that has no more specific one.
+const updated = "Updated"
+
 // version is one write to an object.
 type version struct {
 	Revision string
@@ -31,6 +34,23 @@ type version struct {
 // Routine reports whether only the status changed. Such versions are collapsed, since they outnumber the others.
 func (v version) Routine() bool {
 	return !slices.ContainsFunc(v.Changes, func(c change) bool { return !strings.HasPrefix(c.Path, "status.") })
+}
+
+// versionGroup is a run of status updates, which a page folds into one line, or a single version.
+type versionGroup []version
+
+// Oldest identifies the group while it grows.
+func (g versionGroup) Oldest() version { return g[len(g)-1] }
+
+func groupVersions(versions []version) (groups []versionGroup) {
+	isStatusUpdate := func(v version) bool { return v.Action == updated && v.Routine() }
+	for i, v := range versions {
+		if i == 0 || !isStatusUpdate(v) || !isStatusUpdate(versions[i-1]) {
+			groups = append(groups, nil)
+		}
+		groups[len(groups)-1] = append(groups[len(groups)-1], v)
+	}
+	return groups
 }
 
 type change struct {
@@ -55,7 +75,7 @@ func (v *viewer) history(ctx context.Context, r *resource, path string) (version
 	redactor := newRedactor()
 	for _, item := range slices.Backward(history.Items[:min(len(history.Items), maxVersions)]) {
 		redactor.redact(item.Object, r.Name() == "secrets")
-		out := version{Revision: item.ResourceVersion, Action: "Updated"}
+		out := version{Revision: item.ResourceVersion, Action: updated}
 		for _, w := range item.Writers {
 			name := w.Manager
 			if w.Subresource != "" {

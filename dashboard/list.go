@@ -99,7 +99,7 @@ func (v *viewer) list(ctx context.Context, p *page) (*list, error) {
 		l.Next = p.With("page", strconv.Itoa(number+1))
 	}
 	for _, r := range rows[l.First-1 : l.Last] {
-		out := listRow{Key: r.namespace + "/" + r.name, Health: r.health, Problems: describeOwn(r.problems)}
+		out := listRow{Key: r.namespace + "/" + r.name, Health: r.health, Problems: v.describeOwn(p, r.problems)}
 		for _, i := range columns {
 			out.Cells = append(out.Cells, v.listCell(p, t, r, i))
 		}

@@ -13,7 +13,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/yaml"
 )
 
 // maxHighlightedLines is the length of YAML above which it is shown as plain text, to keep the page small.
@@ -30,11 +29,21 @@ type objectPage struct {
 	Summary *summary
 	YAML    []yamlLine
 	Events  []event
+	Earlier int // events that are left out
 	Logs    *logs
 	Owners  *ownerTree
-	History []version
+	History []versionGroup
 
-	object *unstructured.Unstructured // without Secret values
+	object  *unstructured.Unstructured // without Secret values
+	doubted bool                       // it has a problem, or may have one
+}
+
+// Shade returns the tone for a part of the object, such as a condition. None is green unless the object is known to have no problem.
+func (o *objectPage) Shade(t tone) tone {
+	if o.doubted && t == good {
+		return neutral
+	}
+	return t
 }
 
 type yamlLine struct{ Indent, Key, Rest string }
@@ -57,22 +66,22 @@ func (v *viewer) fillObject(ctx context.Context, p *page) (err error) {
 	}
 	path := r.path(o.Namespace, o.Name)
 	own := problems{}
-	if v.problems.known {
+	if v.problems.Current != nil { // otherwise the request would fail again
 		own, p.Unknown = v.problemsOf(ctx, url.Values{"resource": {r.Name()}, "namespace": {o.Namespace}, "name": {o.Name}})
 	}
-	o.Problems, o.Ended = describeOwn(own.Current), describeOwn(own.Ended)
+	o.Problems, o.Ended = v.describeOwn(p, slices.Concat(own.Current, own.Inherited)), v.describeOwn(p, own.Ended)
 	row, rowErr := v.readTable(ctx, path+tableQuery(r), r.check)
 	if rowErr == nil && len(row.rows) == 1 {
 		if r.Name() == "services" && r.check == nil {
 			v.allowed = v.listable(ctx, o.Namespace)
 			row = v.withEndpoints(ctx, row, o.Namespace)
 		}
-		v.readSetProblems(ctx, o.Namespace)
-		marked := v.setProblems.markOwners(own.mark(r, row)).rows[0]
-		o.Health, o.Problems = marked.health, append(o.Problems, describeOwn(v.setProblems[marked.uid])...)
+		marked := own.mark(r, row).rows[0]
+		o.Health, o.doubted = marked.health, len(marked.problems) > 0 || !own.known
 	}
 	if o.Tab == "History" { // which a deleted object has too
-		o.History, err = v.history(ctx, r, path)
+		versions, err := v.history(ctx, r, path)
+		o.History = groupVersions(versions)
 		return err
 	}
 	if o.object, err = v.object(ctx, r, path); err != nil {
@@ -85,6 +94,7 @@ func (v *viewer) fillObject(ctx context.Context, p *page) (err error) {
 		o.YAML, err = yamlLines(o.object.Object)
 	case "Events":
 		o.Events, err = v.eventsOf(ctx, p, o)
+		o.Events, o.Earlier = first(o.Events, maxEvents)
 	case "Logs":
 		o.Logs, err = v.logs(ctx, p, o)
 	case "Owners":
@@ -114,16 +124,16 @@ func convert(obj *unstructured.Unstructured, into any) error {
 }
 
 func yamlLines(value any) ([]yamlLine, error) {
-	data, err := yaml.Marshal(value)
+	data, err := marshalYAML(value)
 	if err != nil {
 		return nil, err
 	}
-	if bytes.Count(data, []byte("\n")) > maxHighlightedLines {
-		return []yamlLine{{Rest: string(data)}}, nil
+	if strings.Count(data, "\n") > maxHighlightedLines {
+		return []yamlLine{{Rest: data}}, nil
 	}
 	key := regexp.MustCompile(`^([ -]*)([\w./-]+)(:(?: .*)?)$`)
 	var lines []yamlLine
-	for text := range strings.SplitSeq(strings.TrimSuffix(string(data), "\n"), "\n") {
+	for text := range strings.SplitSeq(strings.TrimSuffix(data, "\n"), "\n") {
 		if parts := key.FindStringSubmatch(text); parts != nil {
 			lines = append(lines, yamlLine{parts[1], parts[2], parts[3]})
 		} else {

@@ -17,20 +17,22 @@ import (
 const overviewRows = 8
 
 type overview struct {
-	Counts      []kindCount
-	Problems    *problemCard
-	Members     []member
-	Gateways    gatewayCard
-	Nodes       []node
-	NodeCount   int
-	CPU, Memory usage
-	NoUsage     string // why usage is unknown
-	Warnings    []event
-	Pools       []pool
-	Queue       *queue // nil if there are no agents
-	Rollouts    []rolloutRow
-	Charts      []chart
-	Empty       bool // the chosen namespace has none of the objects that are counted
+	Counts       []kindCount
+	Problems     *problemCard
+	Members      []member
+	Gateways     gatewayCard
+	Nodes        []node
+	NodeCount    int
+	CPU, Memory  usage
+	NoUsage      string // why usage is unknown
+	Warnings     []event
+	MoreWarnings more
+	Pools        []pool
+	Queue        *queue // nil if there are no agents
+	Rollouts     []rolloutRow
+	MoreRollouts int
+	Charts       []chart
+	Empty        bool // the chosen namespace has none of the objects that are counted
 
 	Forbidden []string // kinds that the viewer cannot list
 	Errors    []string
@@ -42,6 +44,7 @@ type kindCount struct {
 	Total, Good, Warning, Bad int
 	Troubled                  int // those of Warning and Bad that have problems
 	Changing                  int // those of Warning that are being rolled out or scaled, and have none
+	Failed, Waiting           int // those of Warning that have ended with a failure or are queued, and have none
 }
 
 func (c kindCount) Unhealthy() int { return c.Warning + c.Bad }
@@ -52,7 +55,7 @@ func (c kindCount) Bar() (segments []segment) {
 	for _, part := range []struct {
 		tone tone
 		n    int
-	}{{bad, c.Bad}, {warning, c.Warning}, {good, c.Good}} {
+	}{{bad, c.Bad}, {warning, c.Warning - c.Waiting}, {neutral, c.Waiting}, {good, c.Good}} {
 		if part.n > 0 {
 			width := min(end, max(3, 100*float64(part.n)/float64(c.Total)))
 			end -= width
@@ -107,18 +110,20 @@ func itemOf(p *page, r *resource, from *row) item {
 	}
 }
 
-// fillOverview fills the overview. A ServiceAccount that can list nothing across namespaces is shown its own namespace.
+// fillOverview fills the overview. A viewer who can list nothing across namespaces is shown that of its kubeconfig or ServiceAccount.
 func (v *viewer) fillOverview(ctx context.Context, p *page) (err error) {
 	p.Title = "Overview"
 	p.Overview, err = v.overview(ctx, p)
 	own := namespaceOf(p.User)
+	if v.login != nil && checkNames(v.login.Namespace) == nil {
+		own = v.login.Namespace
+	}
 	keepsScope := err != nil || p.Namespace != "" || own == "" || len(p.Overview.Forbidden) == 0
 	if keepsScope || slices.ContainsFunc(p.Overview.Counts, func(c kindCount) bool { return c.Resource.Namespaced }) {
 		return err
 	}
 	p.Namespace, v.allowed = own, v.listable(ctx, own)
 	p.Navigation = navigation(v.allowed)
-	v.readSetProblems(ctx, own)
 	p.Overview, err = v.overview(ctx, p)
 	return err
 }
@@ -161,10 +166,14 @@ func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 	}
 	o.Problems = v.problemCard(p, listed)
 	o.Empty = p.Namespace != "" && !slices.ContainsFunc(o.Counts, func(c kindCount) bool { return c.Resource.Namespaced && c.Total > 0 })
-	warnings, err := v.events(ctx, p, p.Namespace, fields.Set{"type": corev1.EventTypeWarning})
+	warnings, err := v.events(ctx, p.Namespace, fields.Set{"type": corev1.EventTypeWarning})
 	if o.check("Events", err) {
 		warnings = slices.DeleteFunc(warnings, event.announcesProblem)
-		o.Warnings = warnings[:min(len(warnings), overviewRows)]
+		o.Warnings, o.MoreWarnings.Count = first(warnings, overviewRows)
+		o.MoreWarnings.Link = p.Link("kind", "events", "q", "type:warning")
+		for i := range o.Warnings {
+			o.Warnings[i].Link = v.eventLink(p, &o.Warnings[i])
+		}
 	}
 	return o, nil
 }
@@ -213,10 +222,15 @@ func (o *overview) count(l listing) {
 		case tone >= warning:
 			c.Warning++
 		}
-		if r.troubled() {
+		switch {
+		case r.troubled():
 			c.Troubled++
-		} else if r.changing {
+		case r.changing:
 			c.Changing++
+		case r.failed && r.health.unhealthy():
+			c.Failed++
+		case r.waiting && r.health.unhealthy():
+			c.Waiting++
 		}
 	}
 	if name == "services" && c.Unhealthy() == 0 {
@@ -262,9 +276,7 @@ func (v *viewer) addSingleMember(ctx context.Context, o *overview) {
 			m.Health = m.Health.worse(healthOf(found))
 		}
 	}
-	if !v.problems.known && m.Health.Tone == good {
-		m.Health.Tone = neutral
-	}
+	m.Health = v.problems.qualify(m.Health)
 	o.Members = append(o.Members, m)
 }
 

@@ -28,7 +28,8 @@ type treeNode struct {
 	Omitted          int
 }
 
-type dependent struct {
+// resourceRow is a row with the resource of its table.
+type resourceRow struct {
 	resource *resource
 	row      *row
 }
@@ -38,13 +39,13 @@ type treeBuilder struct {
 	viewer     *viewer
 	page       *page
 	rows       map[types.UID]*row
-	dependents map[types.UID][]dependent
+	dependents map[types.UID][]resourceRow
 	seen       map[types.UID]bool
 	owners     int
 }
 
 func (v *viewer) ownerTree(ctx context.Context, p *page, o *objectPage) (*ownerTree, error) {
-	b := &treeBuilder{viewer: v, page: p, rows: map[types.UID]*row{}, dependents: map[types.UID][]dependent{}, seen: map[types.UID]bool{}}
+	b := &treeBuilder{viewer: v, page: p, rows: map[types.UID]*row{}, dependents: map[types.UID][]resourceRow{}, seen: map[types.UID]bool{}}
 	tree := &ownerTree{}
 	// The API has no query by owner, so every kind that can be a dependent is listed.
 	candidates := v.resources.filter(func(r *resource) bool {
@@ -60,7 +61,7 @@ func (v *viewer) ownerTree(ctx context.Context, p *page, o *objectPage) (*ownerT
 		for _, r := range l.table.rows {
 			b.rows[r.uid] = r
 			for _, owner := range r.owners {
-				b.dependents[owner] = append(b.dependents[owner], dependent{l.resource, r})
+				b.dependents[owner] = append(b.dependents[owner], resourceRow{resource: l.resource, row: r})
 			}
 		}
 	}

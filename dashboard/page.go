@@ -72,6 +72,12 @@ func link(query url.Values, pairs []string) string {
 	return "?" + query.Encode()
 }
 
+// first returns the beginning of a list, and how many elements that lacks. A page that shows it must also show the count.
+func first[T any](all []T, most int) (_ []T, omitted int) {
+	n := min(len(all), most)
+	return all[:n], len(all) - n
+}
+
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{"age": age, "count": formatCount, "tone": wordTone, "shortage": describeShortage}
 }

@@ -16,34 +16,44 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
 
-// problems is the control plane's list of problems. The zero value means that it is unknown.
+// problems is the control plane's list of problems. The zero value means that it is unavailable.
 type problems struct {
 	adminapi.ProblemList
-	known bool
+	known bool // it lacks nothing
 }
 
-// readProblems reads the problems of the whole cluster. If it cannot, the page says why.
+// readProblems reads the problems of the whole cluster. If some may be missing, the page says why.
 func (v *viewer) readProblems(ctx context.Context, p *page) {
-	v.problems, p.Unknown = v.problemsOf(ctx, nil)
+	v.problems, p.Unknown = v.problemsOf(ctx, url.Values{})
 }
 
-// problemsOf reads the problems that a query for adminapi.ProblemsPath selects.
+// problemsOf reads the problems that a query for adminapi.ProblemsPath selects. An error means that the result may lack some.
 func (v *viewer) problemsOf(ctx context.Context, query url.Values) (problems, error) {
 	var list adminapi.ProblemList
+	query.Set("inherited", "true")
 	switch err := v.report(ctx, adminapi.ProblemsPath, query, &list); {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err): // the route is open to every user
 		return problems{}, errors.New("the API server has none")
 	case err != nil:
 		return problems{}, err
 	}
-	list.Current, list.Ended = slices.DeleteFunc(list.Current, v.isOverruled), slices.DeleteFunc(list.Ended, v.isOverruled)
+
+	for _, each := range []*[]adminapi.Problem{&list.Current, &list.Inherited, &list.Ended} {
+		*each = slices.DeleteFunc(*each, v.isOverruled)
+	}
+	if list.Inherited == nil {
+		list.Incomplete = cmp.Or(list.Incomplete, "the API server does not report the problems of dependents")
+	}
+	if list.Incomplete != "" {
+		return problems{ProblemList: list}, errors.New(list.Incomplete)
+	}
 	return problems{ProblemList: list, known: true}, nil
 }
 
 // isOverruled reports whether a problem is derived from conditions that Config.Health overrides.
 func (v *viewer) isOverruled(found adminapi.Problem) bool {
 	return found.Cause == adminapi.ObjectUnhealthy && slices.ContainsFunc(v.checks, func(c HealthCheck) bool {
-		return c.kind.String() == found.Object.Resource
+		return c.kind.String() == cmp.Or(found.Dependent, found.Object).Resource
 	})
 }
 
@@ -65,25 +75,36 @@ func (v *viewer) problemsIn(ctx context.Context, r *resource, namespace string) 
 func (l *problems) mark(r *resource, t *table) *table {
 	marked := *t
 	marked.rows = slices.Clone(t.rows)
-	for _, p := range l.Current {
+	for _, p := range slices.Concat(l.Current, l.Inherited) {
 		if p.Object.Resource != r.Name() || p.Severity == adminapi.Notice {
 			continue
 		}
 		if at, ok := slices.BinarySearchFunc(t.rows, &row{namespace: p.Object.Namespace, name: p.Object.Name}, compareNames); ok {
 			changed := *marked.rows[at]
 			changed.problems = append(changed.problems, p)
+			if changed.changing { // the problem is why that takes so long
+				changed.health, changed.changing = health{}, false
+			}
 			changed.health = changed.health.worse(healthOf(p))
 			marked.rows[at] = &changed
 		}
 	}
 	for at, old := range marked.rows {
-		if !l.known && old.health.Tone == good {
+		if h := l.qualify(old.health); h != old.health {
 			changed := *old
-			changed.health.Tone = neutral
+			changed.health = h
 			marked.rows[at] = &changed
 		}
 	}
 	return &marked
+}
+
+// qualify returns the health of an object that has no listed problem.
+func (l *problems) qualify(h health) health {
+	if !l.known && h.Tone == good {
+		return health{State: "Health unknown"}
+	}
+	return h
 }
 
 func healthOf(p adminapi.Problem) health {
@@ -104,7 +125,7 @@ func severityTone(s adminapi.Severity) tone {
 // problem is a problem as a page shows it.
 type problem struct {
 	adminapi.Problem
-	Link string // to its object
+	Link string // to its object, or on that object's page to the dependent that has it
 }
 
 // Tone is gray for a problem that has ended.
@@ -137,10 +158,11 @@ func (v *viewer) describeAll(p *page, reported []adminapi.Problem) (all []proble
 }
 
 // describeOwn describes problems for a place that already names the object.
-func describeOwn(reported []adminapi.Problem) (all []problem) {
+func (v *viewer) describeOwn(p *page, reported []adminapi.Problem) (all []problem) {
 	for _, found := range reported {
-		found.Object = adminapi.ProblemObject{}
-		all = append(all, problem{Problem: found})
+		o := found.Dependent
+		found.Object, found.Message = o, strings.TrimPrefix(found.Message, o.Kind+" "+o.Name+": ")
+		all = append(all, problem{Problem: found, Link: p.ObjectLink(v.resources.byName(o.Resource), o.Namespace, o.Name)})
 	}
 	return all
 }

@@ -108,7 +108,7 @@ func TestNothingIsGreenWithoutTheList(t *testing.T) {
 			mux.HandleFunc(adminapi.ProblemsPath, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "out of order", code) })
 			ann := logIn(t, dashboard.New(mux), "admin-token")
 			require.Regexp(t, `^Overview Health unknown The list of problems is unavailable.*`+why, ann.text("?"))
-			require.Equal(t, "neutral Running", ann.badge("?kind=tasks.example.com&object=default/one"))
+			require.Equal(t, "neutral Health unknown", ann.badge("?kind=tasks.example.com&object=default/one"))
 			for _, query := range []string{"?", "?kind=tasks.example.com", "?view=search&q=one"} {
 				require.NotRegexp(t, `badge good"|dot good" title`, ann.source(query, http.StatusOK), query)
 			}

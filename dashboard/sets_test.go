@@ -131,7 +131,7 @@ func TestAnOwnerHasTheProblemsOfItsSet(t *testing.T) {
 		require.Regexp(t, "^Overview 1 warning Needs attention RequestsFailing TaskSet books .* Shops 1 1 with problems", ann.text("?"))
 		require.Contains(t, ann.text("?ns=default"), "Shops 1 1 with problems")
 		require.Equal(t, "warning RequestsFailing", ann.badge(shopPage))
-		require.Regexp(t, "Problems RequestsFailing .* TaskSet books: ", ann.text(shopPage))
+		require.Regexp(t, "Problems RequestsFailing TaskSet books default for ", ann.text(shopPage))
 		require.Equal(t, []string{"books"}, ann.names("?kind=shops.example.com&q=has:problem"))
 
 		broken.Store(false)

@@ -34,6 +34,7 @@ type wireStatus struct {
 
 	// The fields of a unit.
 	Phase, Reason, Message string
+	Agent                  string
 	Fence                  int64
 	Ready, AgentLost       bool
 	Keelson                wireExtendedStatus
@@ -136,6 +137,12 @@ func (s *wireStatus) isReadySet() bool {
 // isUnit reports whether the status is an agent.UnitStatus.
 func (s *wireStatus) isUnit() bool {
 	return s.Fence > 0 || s.Phase == "Waiting" || s.Phase == "Canceled"
+}
+
+// hasFailed reports whether a unit or a Job has ended with a failure.
+func (s *wireStatus) hasFailed() bool {
+	isFailed := func(c condition) bool { return c.Type == "Failed" && c.Status == "True" }
+	return s.Phase == "Failed" || slices.ContainsFunc(s.Conditions, isFailed)
 }
 
 // queued reports whether a unit waits for the scheduler.

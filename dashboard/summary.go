@@ -19,6 +19,9 @@ import (
 // summaryLines limits the lines of a spec or a status on the Summary tab.
 const summaryLines = 25
 
+// summaryWarnings limits the events there.
+const summaryWarnings = 3
+
 type summary struct {
 	Facts               []fact
 	Labels, Annotations []fact
@@ -28,6 +31,8 @@ type summary struct {
 	Deleted             time.Time
 	Finalizers          []string
 	Warnings            []event
+	MoreWarnings        more
+	FormerUnits         *formerUnits // of a machine that is not ready
 	Why                 why
 	Pods                string // link to the pods of a node
 	Blockers            blockers
@@ -99,6 +104,11 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 		s.Facts = append(s.Facts, fact{Name: "Units", Value: "Bound or pinned here", Link: link})
 		s.Directories = v.directories(ctx, p, o.Name)
 	}
+	isReady := func(c condition) bool { return c.Type == string(corev1.NodeReady) && c.Status == "True" }
+	isLostNode := p.Resource.Name() == "nodes" && !slices.ContainsFunc(generic.Status.Conditions, isReady)
+	if isLostNode || obj.GetLabels()[agentapi.ReadyLabel] == "false" {
+		s.FormerUnits = v.formerUnits(ctx, p, o.Name)
+	}
 	if p.Resource.custom() {
 		var err error
 		if s.Fields, err = fieldsOf(obj); err != nil {
@@ -114,7 +124,8 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 	if o.Health.Tone != good {
 		events, _ := v.eventsOf(ctx, p, o) // the Events tab reports the error
 		events = slices.DeleteFunc(events, func(e event) bool { return e.Type != corev1.EventTypeWarning || e.announcesProblem() })
-		s.Warnings = events[:min(len(events), 3)]
+		s.Warnings, s.MoreWarnings.Count = first(events, summaryWarnings)
+		s.MoreWarnings.Link = p.With("tab", "Events")
 	}
 	s.Why, s.Blockers = v.why(ctx, p, o), v.blockers(ctx, p, o)
 	if o.Health.unhealthy() && s.Deleted.IsZero() {
@@ -128,13 +139,19 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 func (s *summary) dropRepetitions(problems []problem) {
 	var shown []string
 	for _, p := range problems {
-		shown = append(shown, p.Message)
+		shown = append(shown, p.Object.Kind+" "+p.Object.Name+": "+p.Message) // as an owner has it
 	}
 	repeats := func(message string) bool {
 		message = strings.TrimSuffix(message, ".")
 		found := slices.ContainsFunc(shown, func(other string) bool { return strings.Contains(other, message) })
 		shown = append(shown, message)
 		return found && message != ""
+	}
+	for i := range s.Blockers.Objects {
+		h := &s.Blockers.Objects[i].Health
+		if slices.ContainsFunc(shown, func(other string) bool { return strings.HasSuffix(other, h.Message) }) {
+			h.Message = ""
+		}
 	}
 	if s.Why.Placement != nil {
 		repeats(s.Why.Placement.Message)

@@ -37,6 +37,7 @@ type row struct {
 	namespace, name string
 	uid             types.UID
 	created         time.Time
+	revision        int64    // of its last write
 	labels          []string // each as key=value
 	owners          []types.UID
 	cells           []string
@@ -47,9 +48,11 @@ type row struct {
 	draining    bool // it is an agent that takes no new units
 	changing    bool // it is not ready only because it is being rolled out or scaled
 	waiting     bool // it is a unit without an agent
+	failed      bool // it is a unit or a Job that has ended with a failure
 	selects     bool // it is a Service that selects pods
 	serves      bool // it is an EndpointSlice with a ready endpoint
 	rollout     *rollout
+	whereabouts *whereabouts                   // of a unit
 	allocatable map[corev1.ResourceName]string // of a node
 	machine     string                         // is the same for nodes that share a machine; may be empty
 	event       *event
@@ -145,7 +148,7 @@ func (t *table) decodeRows(d *json.Decoder) error {
 		return err
 	}
 	for d.More() {
-		r, _, err := t.decodeRow(d)
+		r, err := t.decodeRow(d)
 		if err != nil {
 			return err
 		}
@@ -155,22 +158,22 @@ func (t *table) decodeRows(d *json.Decoder) error {
 	return err
 }
 
-// decodeRow reads the next row, and returns it with the revision of its object.
-func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
+// decodeRow reads the next row.
+func (t *table) decodeRow(d *json.Decoder) (*row, error) {
 	var w wireRow
 	var whole struct{ Object json.RawMessage }
 	if t.check != nil {
 		var raw json.RawMessage
 		if err := d.Decode(&raw); err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 		if err := json.Unmarshal(raw, &whole); err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 		d = newDecoder(raw)
 	}
 	if err := decodeLeniently(d, &w); err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	r, o := t.newRow(&w), &w.Object
 	switch {
@@ -209,7 +212,7 @@ func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
 			r.health = health{State: "Cordoned"}
 		}
 	}
-	return r, parseRevision(o.Metadata.ResourceVersion), nil
+	return r, nil
 }
 
 func newDecoder(data []byte) *json.Decoder {
@@ -233,6 +236,7 @@ func (t *table) newRow(w *wireRow) *row {
 		namespace: meta.Namespace, name: meta.Name, uid: meta.UID, created: parseTime(meta.CreationTimestamp),
 		cells: make([]string, len(t.columns)), allocatable: w.Object.Status.Allocatable, event: w.Object.event(),
 		waiting: w.Object.Status.queued(), rollout: rolloutOf(&w.Object),
+		failed: w.Object.Status.hasFailed(), whereabouts: w.Object.Status.whereabouts(), revision: parseRevision(meta.ResourceVersion),
 		selects: len(w.Object.Spec.Selector) > 0 && w.Object.Spec.Type != string(corev1.ServiceTypeExternalName),
 		serves:  slices.ContainsFunc(w.Object.Endpoints, wireEndpoint.ready),
 	}

@@ -22,6 +22,7 @@ type wireExtendedStatus struct {
 	RetryAt   string
 	Addresses map[string]string
 	Data      agent.DataStatus
+	LastStop  struct{ Agent, Reason, At string }
 }
 
 // unitFailure is the last failure of a unit.

@@ -53,7 +53,7 @@ func TestASetWhoseUnitsSleepIsHealthy(t *testing.T) {
 		{"type": "Progressing", "status": "True", "reason": "RolloutComplete"}, {"type": "Ready", "status": %q}]}}}`
 	sets := &table{columns: []metav1.TableColumnDefinition{{Name: "Ready"}}}
 	for ready, want := range map[string]tone{"True": good, "False": bad} {
-		r, _, err := sets.decodeRow(newDecoder(fmt.Appendf(nil, sleeping, ready)))
+		r, err := sets.decodeRow(newDecoder(fmt.Appendf(nil, sleeping, ready)))
 		require.NoError(t, err)
 		require.Equal(t, want, r.health.Tone)
 	}

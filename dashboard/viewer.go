@@ -20,6 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/internal/certs/logintoken"
 )
 
 const (
@@ -36,22 +37,23 @@ const (
 type viewer struct {
 	api        http.Handler
 	tables     *tableCache
-	token      string // empty if api serves as the viewer
-	trusted    bool   // api serves as the viewer
-	identity   digest // of the token or the user
-	remoteAddr string // for the audit log
+	token      string            // empty if api serves as the viewer
+	login      *logintoken.Login // replaces a token of "token create dashboard"
+	trusted    bool              // api serves as the viewer
+	identity   digest            // of the token or the user
+	remoteAddr string            // for the audit log
 	checks     []HealthCheck
 
 	administrator bool
 	resources     resources
 	problems      problems
-	setProblems   setProblems
 	allowed       resources // those that the viewer may be able to list in the page's namespace
 }
 
 func (h *handler) viewer(r *http.Request, token string) *viewer {
 	v := &viewer{api: h.api, tables: h.tables, token: token, identity: sha256.Sum256([]byte(token)), remoteAddr: r.RemoteAddr}
 	v.checks = h.cfg.Health
+	v.login, _ = logintoken.Verify(token) // the API server judges any other token
 	return v
 }
 
@@ -125,7 +127,9 @@ func (v *viewer) send(ctx context.Context, method, path, accept string, content 
 	}
 	r.RequestURI, r.RemoteAddr = path, v.remoteAddr
 	r.Header = http.Header{"Accept": {accept}, "Content-Type": {mediaJSON}, "User-Agent": {"keelson-dashboard"}}
-	if !v.trusted {
+	if v.login != nil {
+		ctx = v.login.Context(ctx)
+	} else if !v.trusted {
 		r.Header.Set("Authorization", "Bearer "+v.token)
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -21,6 +21,7 @@ const (
 // why is what the controllers and the scheduler report about an object.
 type why struct {
 	Attempts  []attempt
+	Omitted   int // further attempts
 	Placement *placement
 	Requests  []string
 	Note      string // why there is no report
@@ -69,10 +70,10 @@ func (v *viewer) why(ctx context.Context, p *page, o *objectPage) (w why) {
 		w.Placement = v.placement(p, e.Placement)
 	}
 	w.Requests = e.Requests
-	for _, a := range e.Attempts {
-		if hasNews := a.Error != "" || a.Message != "" || a.Pending; hasNews && len(w.Attempts) < maxAttempts {
-			w.Attempts = append(w.Attempts, v.attempt(ctx, p, o, a))
-		}
+	news := slices.DeleteFunc(e.Attempts, func(a adminapi.Attempt) bool { return a.Error == "" && a.Message == "" && !a.Pending })
+	news, w.Omitted = first(news, maxAttempts)
+	for _, a := range news {
+		w.Attempts = append(w.Attempts, v.attempt(ctx, p, o, a))
 	}
 	return w
 }

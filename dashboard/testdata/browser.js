@@ -129,10 +129,10 @@ try {
   await page.locator("ins", { hasText: "catalog:1.5" }).waitFor();
   await inspect("history");
   const collapsed = page.locator("details", { hasText: "DeploymentPaused" }).first();
-  await collapsed.locator("summary").press("Enter");
+  await collapsed.locator("summary").first().press("Enter");
   await api("PATCH", "/apis/apps/v1/namespaces/shop/deployments/catalog?fieldManager=kubectl-label", { metadata: { labels: { tier: "backend" } } });
   await see("Updated by kubectl-label");
-  assert.ok(await collapsed.locator(".diff").isVisible(), "an update leaves an expanded version open");
+  assert.ok(await collapsed.locator(":scope > :is(.diff, .versions)").isVisible(), "an update leaves an expanded version open");
 
   await follow("Overview");
   await see("Needs attention");
@@ -224,6 +224,27 @@ try {
   await follow("crashloop");
   await see("What to do:");
   await inspect("fleet-task");
+  await page.goto(`${server}/fleet/?kind=workers.example.com&object=b`);
+  await page.locator("section[data-key=former] a.name").waitFor();
+  await inspect("fleet-lost");
+
+  // A tenant logs in with a token from a kubeconfig, and keeps a search while changing the namespace. A long name leaves room on a phone.
+  await page.getByRole("button", { name: "Log out" }).click();
+  await logIn(await (await fetch(`${server}/fleet/token`)).text());
+  await see("Not shown, because you lack the permission");
+  await inspect("tenant");
+  await follow("Tasks");
+  await page.locator("#search").fill("long");
+  await rows(1);
+  await page.getByLabel("Namespace").fill("kube-system");
+  await page.keyboard.press("Enter");
+  await see("You do not have permission");
+  await page.getByLabel("Namespace").fill("default");
+  await page.keyboard.press("Enter");
+  await rows(1);
+  await page.setViewportSize({ width: 390, height: 800 });
+  assert.ok(await page.getByRole("columnheader", { name: "Phase" }).evaluate((th) => th.getBoundingClientRect().right <= innerWidth));
+  await inspect("tenant-tasks");
   assert.deepEqual(errors, []);
 } catch (error) {
   console.error(page.url(), errors, await page.locator("body").innerText());

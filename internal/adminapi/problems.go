@@ -16,13 +16,8 @@ const (
 // ObjectUnhealthy is the cause of a problem that an object's conditions report.
 const ObjectUnhealthy = "ObjectUnhealthy"
 
-// The causes of problems that only sets have.
-const (
-	SetUnavailable  = "SetUnavailable"
-	SetNotReady     = "SetNotReady"
-	RequestsFailing = "RequestsFailing"
-	UnitAvoided     = "UnitAvoided"
-)
+// DependentUnhealthy is the cause of an inherited problem that only counts those of dependents.
+const DependentUnhealthy = "DependentUnhealthy"
 
 // ProblemBegan is the reason of the event that records the beginning of a problem.
 const ProblemBegan = "ProblemBegan"
@@ -37,6 +32,11 @@ type ProblemList struct {
 
 	Hidden  ProblemCount `json:"hidden,omitzero"`  // current problems that the caller may not see
 	Omitted ProblemCount `json:"omitted,omitzero"` // current problems beyond the limit for each cause, resource and namespace
+
+	// With the parameter inherited, Inherited has the current problems that objects have through any chain of dependents, a few for each,
+	// and Incomplete is why problems may be missing, if any may. Inherited ones do not count. Nil means unknown, as in earlier releases.
+	Inherited  []Problem `json:"inherited,omitzero"`
+	Incomplete string    `json:"incomplete,omitempty"`
 }
 
 // Healthy reports whether there is neither a failure nor a warning, visible or not.
@@ -77,6 +77,9 @@ type Problem struct {
 	Remedy   string        `json:"remedy"`
 	Since    time.Time     `json:"since"`
 	Ended    time.Time     `json:"ended,omitzero"`
+
+	// Dependent is the object from which Object has inherited the problem, and which Message names. It is zero for DependentUnhealthy.
+	Dependent ProblemObject `json:"dependent,omitzero"`
 
 	// A summary lists the Entry of each problem after a Heading that they share, such as "hosts that are not ready". Both may be empty.
 	Heading string `json:"heading,omitempty"`

@@ -117,7 +117,8 @@ type Explanation struct {
 	Controllers []string   `json:"controllers"`
 	Placement   *Placement `json:"placement,omitempty"`   // nil unless the object waits for the scheduler
 	LastFailure string     `json:"lastFailure,omitempty"` // of a unit
-	Problems    []Problem  `json:"problems,omitempty"`    // the current ones, and then those that have ended
+	Problems    []Problem  `json:"problems,omitempty"`    // the current ones, the inherited ones, and those that have ended
+	Incomplete  string     `json:"incomplete,omitempty"`  // why Problems may lack some
 
 	// Requests has what gateways have reported about a set: a line about the last minute, and one about its rollout.
 	Requests []string `json:"requests,omitempty"`

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/certs/logintoken"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
@@ -104,10 +105,11 @@ func (c *Core) withCertificates(api http.Handler) http.Handler {
 	})
 }
 
-// authenticator identifies users by certificate, by Config.Tokens and by Config.Authenticators.
+// authenticator identifies users by certificate, also through the dashboard, by Config.Tokens and by Config.Authenticators.
 func (c *Core) authenticator() authn.Authenticator {
 	certificates := c.agents.Enrollment.Readmitting(c.Credentials.Authenticator())
-	return authn.Union(append([]authn.Authenticator{certificates, authn.Tokens(c.cfg.Tokens)}, c.cfg.Authenticators...)...)
+	builtin := []authn.Authenticator{certificates, logintoken.Authenticator(c.Credentials.Authenticator()), authn.Tokens(c.cfg.Tokens)}
+	return authn.Union(append(builtin, c.cfg.Authenticators...)...)
 }
 
 // serveAdmin authorizes and serves a request for one of the administrator's routes.

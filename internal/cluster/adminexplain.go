@@ -64,13 +64,15 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	} else if err != nil {
 		return nil, err
 	}
-	list, err := c.listProblems(ctx, problems.Query{Object: q.Object})
+	v := c.newViewer(user)
+	v.decisions[q.Object] = true // the user has just read it
+	list, err := v.listWithInherited(ctx, problems.Query{Object: q.Object})
 	if err != nil {
 		return nil, err
 	}
 	e := adminapi.Explanation{Controllers: []string{}, Placement: whole.Placement, LastFailure: c.agents.LastFailure(k, obj)}
 	e.Requests = whole.Requests
-	e.Problems = c.newViewer(user).redact(ctx, append(list.Current, list.Ended...))
+	e.Problems, e.Incomplete = v.redact(ctx, slices.Concat(list.Current, list.Inherited, list.Ended)), list.Incomplete
 	for i, a := range whole.Attempts {
 		if c.mayRead(ctx, user, a, q.Object) {
 			e.Controllers, e.Attempts = append(e.Controllers, whole.Controllers[i]), append(e.Attempts, a)

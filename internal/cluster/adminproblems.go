@@ -1,11 +1,14 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
+
+	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -32,7 +35,9 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 	}
 	if private.Of(c.Server).Quorum().Err() != nil { // it may have missed revocations, so reveal no more than any other response
 		lost := problems.WithoutQuorum(problems.Facts{}, c.outages.since(), c.outages.hasLasted())
-		return problems.Query{Object: object}.Select(lost, nil), nil
+		list := problems.Query{Object: object}.Select(lost, nil)
+		list.Incomplete = "this member has no quorum"
+		return list, nil
 	}
 	v := c.newViewer(user)
 	v.seesCluster = c.allows(ctx, authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})
@@ -41,12 +46,17 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 		return nil, refusal(http.StatusForbidden, "Forbidden", message)
 	}
 	if object.Resource != "" && !v.sees(ctx, object) { // a count would reveal information about an object that the user cannot read
-		return problems.Query{}.Select(nil, nil), nil
+		list := problems.Query{}.Select(nil, nil)
+		list.Incomplete = "you may not read that object"
+		return list, nil
 	}
-	list, err := c.listProblems(ctx, problems.Query{Object: object, Refresh: values.Has("refresh")})
+	read := c.listProblems
+	if values.Has("inherited") {
+		read = v.listWithInherited
+	}
+	list, err := read(ctx, problems.Query{Object: object, Refresh: values.Has("refresh")})
 	list.Current = slices.DeleteFunc(list.Current, func(p adminapi.Problem) bool {
-		qualifiesList := p.Cause == problems.NoQuorum || p.Cause == problems.ControllersUnreachable || p.Cause == problems.ListOutdated
-		if qualifiesList || v.sees(ctx, p.Object) {
+		if qualifiesList(p) || v.sees(ctx, p.Object) {
 			return false
 		}
 		list.Hidden.Add(p.Severity)
@@ -55,6 +65,11 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 	list.Ended = slices.DeleteFunc(list.Ended, func(p adminapi.Problem) bool { return !v.sees(ctx, p.Object) })
 	list.Current, list.Ended = v.redact(ctx, list.Current), v.redact(ctx, list.Ended)
 	return list, err
+}
+
+// qualifiesList reports whether a problem means that the list may lack others. Every user sees it.
+func qualifiesList(p adminapi.Problem) bool {
+	return p.Cause == problems.NoQuorum || p.Cause == problems.ControllersUnreachable || p.Cause == problems.ListOutdated
 }
 
 // viewer decides which problems a user sees in one request.
@@ -68,6 +83,36 @@ type viewer struct {
 
 func (c *Core) newViewer(user authn.User) *viewer {
 	return &viewer{core: c, user: user, decisions: map[adminapi.ProblemObject]bool{}}
+}
+
+// listWithInherited is listProblems with the fields Inherited and Incomplete. Only those are already limited to what the user sees.
+func (v *viewer) listWithInherited(ctx context.Context, q problems.Query) (adminapi.ProblemList, error) {
+	c := v.core
+	whole, err := c.listProblems(ctx, problems.Query{Refresh: q.Refresh, Whole: true, Namespace: q.Object.Namespace})
+	if err != nil {
+		return adminapi.ProblemList{}, err
+	}
+	list := q.Select(whole.Current, whole.Ended)
+	if whole.Omitted != (adminapi.ProblemCount{}) { // the list is that of a member of release 896201d6
+		if list, err = c.listProblems(ctx, q); err != nil {
+			return list, err
+		}
+		list.Incomplete = "the member that runs the controllers has an earlier release, and lists only some of the problems"
+	}
+	if at := slices.IndexFunc(whole.Current, qualifiesList); at >= 0 {
+		list.Incomplete = whole.Current[at].Message
+	}
+
+	reading, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	owners := problems.NewOwners(c.As("apiserver"), c.Server.Kinds().Resources())
+	sees := func(o adminapi.ProblemObject) bool { return v.sees(ctx, o) }
+	if list.Inherited, err = owners.Inherit(reading, q, whole.Current, sees); err != nil {
+		c.log.Debug("cannot read the owners of an object that has a problem", zap.Error(err)) // it may name what the user cannot read
+		list.Incomplete = cmp.Or(list.Incomplete, "the owners of some objects cannot be read")
+	}
+	list.Inherited = v.redact(ctx, list.Inherited)
+	return list, nil
 }
 
 func (v *viewer) sees(ctx context.Context, o adminapi.ProblemObject) bool {

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -19,10 +20,41 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/dashboard"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/certs/logintoken"
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
 const dashboardUser = "keelson:dashboard"
+
+// forDashboard is the argument of "token create" for a token with which its caller logs in.
+const forDashboard = "dashboard"
+
+// isDashboard reports whether a word refers to the dashboard. In an application that has agents of that name, it still refers to those.
+func (p *Program) isDashboard(word string) bool {
+	_, err := findKind(p.agentKinds(), word)
+	return word == forDashboard && err != nil
+}
+
+// createDashboardToken prints a token for the caller's client certificate.
+func (r *remote) createDashboardToken(ctx context.Context, valid time.Duration) error {
+	if len(r.config.CertData) == 0 {
+		return errors.New(`your credentials have no client certificate: log in with your bearer token, or use a kubeconfig from ` +
+			`"kubeconfig create"`)
+	}
+	if err := r.call(ctx, http.MethodGet, "/api", nil, nil); err != nil { // a revoked certificate would otherwise fail only at the login
+		return err
+	}
+
+	token, expires, err := logintoken.New(r.config.CertData, r.config.KeyData, r.namespace, valid)
+	if err != nil {
+		return fmt.Errorf("sign a token with your client certificate: %w", err)
+	}
+	result := struct {
+		Token   string    `json:"token"`
+		Expires time.Time `json:"expires"`
+	}{Token: token, Expires: expires}
+	return printResult(r.cmd, result, func(w io.Writer) { fmt.Fprintln(w, token) })
+}
 
 // fromDashboard is a key in the context of the dashboard's requests.
 type fromDashboard struct{}
@@ -38,13 +70,24 @@ func (s *server) addDashboardUser() string {
 		}
 		return tokens.Authenticate(r)
 	}))
-	*cfg.Authorizers = append(*cfg.Authorizers, authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
-		reads := slices.Contains([]string{"get", "list", "watch", "explain"}, a.Verb) && a.Resource != "" &&
-			slices.Contains([]string{"", "log", "history"}, a.Subresource) // a GET of exec or proxy is not a read
-		seesCluster := a.Verb == "get" && a.Path == adminapi.StatusPath // for the problems that concern no object
-		return authz.Decision{Allowed: a.User.Name == dashboardUser && (reads || seesCluster)}, nil
-	}))
+	*cfg.Authorizers = append(*cfg.Authorizers, dashboardAuthorizer{})
 	return token
+}
+
+// dashboardAuthorizer grants the permissions of dashboardUser.
+type dashboardAuthorizer struct{}
+
+// Authorize implements authz.Authorizer.
+func (dashboardAuthorizer) Authorize(_ context.Context, a authz.Attributes) (authz.Decision, error) {
+	reads := slices.Contains([]string{"get", "list", "watch", "explain"}, a.Verb) && a.Resource != "" &&
+		slices.Contains([]string{"", "log", "history"}, a.Subresource) // a GET of exec or proxy is not a read
+	seesCluster := a.Verb == "get" && a.Path == adminapi.StatusPath // for the problems that concern no object
+	return authz.Decision{Allowed: a.User.Name == dashboardUser && (reads || seesCluster)}, nil
+}
+
+// Rules implements authz.RuleLister, so that the rules of other users remain complete. Their sidebar has only the kinds that those name.
+func (dashboardAuthorizer) Rules(_ context.Context, user authn.User, _ string) (authz.Rules, error) {
+	return authz.Rules{Incomplete: user.Name == dashboardUser}, nil
 }
 
 // serveDashboard serves the dashboard until stop is called, and prints its URL and how to log in.
@@ -94,6 +137,7 @@ func (s *server) serveDashboard(plane Plane, token string) (stop func(), err err
 	}
 	address := net.JoinHostPort(host, strconv.Itoa(bound.Port))
 	fmt.Fprintf(s.notes(), "the dashboard is at http://%s/\n  log in with the read-only token in %s\n", address, file.Name())
+	fmt.Fprintln(s.notes(), `  users who have a kubeconfig get their own with "token create dashboard"`)
 	if !bound.IP.IsLoopback() {
 		log.Warn("--dashboard has no TLS, so tokens cross the network unencrypted: prefer 127.0.0.1 and an SSH tunnel")
 	}

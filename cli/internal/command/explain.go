@@ -72,6 +72,9 @@ func (r *remote) explain(ctx context.Context, query url.Values) (*adminapi.Expla
 }
 
 func printExplanation(w io.Writer, e *adminapi.Explanation) {
+	if e.Incomplete != "" {
+		fmt.Fprintln(w, "Its health is unknown:", printable(e.Incomplete))
+	}
 	for _, p := range e.Problems {
 		if p.Ended.IsZero() {
 			problem{Message: p.Message, Advice: p.Remedy, Warning: p.Severity != adminapi.Failure, since: p.Since}.print(w)
@@ -90,7 +93,7 @@ func printExplanation(w io.Writer, e *adminapi.Explanation) {
 	}
 	p := e.Placement
 	if p == nil {
-		if len(e.Controllers)+len(e.Problems) == 0 {
+		if len(e.Controllers)+len(e.Problems) == 0 && e.Incomplete == "" {
 			fmt.Fprintln(w, "It does not wait for the scheduler, and no controller has anything to report.")
 		}
 		return

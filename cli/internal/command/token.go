@@ -35,7 +35,8 @@ const (
 )
 
 func (p *Program) tokenCommand() *cobra.Command {
-	return group("token", "Create, list and revoke the tokens with which machines join", p.tokenCreate(), p.tokenList(), p.tokenRevoke())
+	return group("token", "Create, list and revoke the tokens with which machines join, or create one for the dashboard",
+		p.tokenCreate(), p.tokenList(), p.tokenRevoke())
 }
 
 // joiners returns the kinds of machines that can join, as "token create" names them.
@@ -85,13 +86,21 @@ func (p *Program) joinResource(word string) (string, error) {
 }
 
 func (p *Program) tokenCreate() *cobra.Command {
+	purposes := p.joiners()
+	if p.isDashboard(forDashboard) {
+		purposes = append(purposes, forDashboard)
+	}
 	cmd := &cobra.Command{
-		Use:   "create " + strings.Join(p.joiners(), "|"),
+		Use:   "create " + strings.Join(purposes, "|"),
 		Short: "Create a token, and print the flags to join with",
 		Long: `Create a token, and print the flags to join with. Unless it is limited, any number of machines can use it until it expires.
-A member is a further control plane, so its token gives access to everything.`,
-		Example: p.example("$0 token create "+p.joiners()[0]+" --ttl 10m", "$0 token create member -o json"),
-		Args:    arguments(1, 1), ValidArgs: p.joiners(),
+A member is a further control plane, so its token gives access to everything.
+
+A token for the dashboard lets you log in there as the user of your kubeconfig, and needs no permission. The API does not accept it.
+It is not listed, and is revoked with the kubeconfig.`,
+		Example: p.example("$0 token create "+p.joiners()[0]+" --ttl 10m", "$0 token create member -o json",
+			"$0 token create dashboard --ttl 12h"),
+		Args: arguments(1, 1), ValidArgs: purposes,
 	}
 	ttl := cmd.Flags().Duration("ttl", time.Hour, "how long the token is valid")
 	var limits agentapi.TokenLimits
@@ -107,9 +116,13 @@ A member is a further control plane, so its token gives access to everything.`,
 			return usagef("--ttl %s: want at least a second", *ttl)
 		}
 		resource, err := p.joinResource(args[0])
-		forAgents := args[0] != "member" && resource != "nodes" && resource != gatewayapi.Resource
+		forOthers := args[0] == "member" || p.isDashboard(args[0])
+		forAgents := !forOthers && resource != "nodes" && resource != gatewayapi.Resource
 		if !limits.IsZero() && !forAgents {
 			return usagef("--name, --uses and --labels apply only to a token for agents")
+		}
+		if p.isDashboard(args[0]) {
+			return r.createDashboardToken(ctx, *ttl)
 		}
 		validity := adminapi.TokenRequest{TTL: metav1.Duration{Duration: *ttl}}
 		path, request := adminapi.MemberTokensPath, any(validity)

@@ -11,5 +11,7 @@
 //
 // Survey runs the same judges once, for a caller that reaches no Keeper.
 //
+// An owner has no findings for what it owns. Owners passes the problems on when the list is read.
+//
 // The package checks no permissions.
 package problems

@@ -11,18 +11,23 @@ const maxListed = 100
 type Query struct {
 	Object  adminapi.ProblemObject `json:"object,omitzero"`   // only its problems, whatever Kind is; zero means all
 	Refresh bool                   `json:"refresh,omitempty"` // judge now, and omit nothing
+
+	// Whole omits nothing. Namespace leaves out the problems of objects outside it. A member of release 896201d6 ignores both.
+	Whole     bool   `json:"whole,omitempty"`
+	Namespace string `json:"namespace,omitempty"`
 }
 
 // Select returns a new list from sorted problems.
 func (q Query) Select(current, ended []adminapi.Problem) adminapi.ProblemList {
 	type group struct{ cause, resource, namespace string }
 	list, listed := adminapi.ProblemList{Current: []adminapi.Problem{}, Ended: []adminapi.Problem{}}, map[group]int{}
+	omitsNothing := q.Whole || q.Refresh || q.Object != cluster
 	for _, p := range current {
 		if !q.matches(p.Object) {
 			continue
 		}
 		g := group{cause: p.Cause, resource: p.Object.Resource, namespace: p.Object.Namespace}
-		if listed[g]++; listed[g] <= maxListed || q.Refresh || q.Object != cluster {
+		if listed[g]++; listed[g] <= maxListed || omitsNothing {
 			list.Current = append(list.Current, p)
 		} else {
 			list.Omitted.Add(p.Severity)
@@ -37,6 +42,9 @@ func (q Query) Select(current, ended []adminapi.Problem) adminapi.ProblemList {
 }
 
 func (q Query) matches(o adminapi.ProblemObject) bool {
+	if q.Namespace != "" && o != cluster && o.Namespace != q.Namespace {
+		return false
+	}
 	o.Kind = q.Object.Kind
 	if q.Object.Name == "" {
 		o.Name = ""

@@ -205,6 +205,7 @@ var rules = []rule{
 	{"internal/conn/shares", []string{
 		"internal/stack", "internal/conn/streamlimit", "internal/conn/wellknown", "apiserver/authn", "internal/rungroup",
 	}, "it limits the clients of any HTTP server"},
+	{"internal/certs/logintoken", []string{"apiserver/authn"}, "the command line, the dashboard and the control plane share it"},
 	{"internal/certs/trust", []string{"apiserver/authn"}, "agents import it, and must not link the store"},
 	{"internal/cluster/storagequota", []string{"store"}, "it decides the quota, which the API server enforces"},
 	{"internal/cluster/admissionchain", []string{"apiserver/authn", "apiserver/kind", "apiserver/admission"},
@@ -264,7 +265,7 @@ var rules = []rule{
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
 		"internal/kubernetes/jsonpath", "internal/collection/shortlist", "internal/unit/restart", "internal/adminapi/problems",
 		"internal/unit/datacopy", "internal/unit/dataarchive", "internal/storageversion",
-		"internal/agentapi/gatewayapi",
+		"internal/agentapi/gatewayapi", "internal/certs/logintoken",
 	}, "a command line for orchestrators without pods"},
 	{"cli/internal/cmdline", []string{
 		"agent", "app", "apiserver/client", "internal/agentapi", "internal/node/nodebootstrap", "internal/collection/shortlist",
@@ -453,7 +454,7 @@ var rules = []rule{
 		"it joins units with dataplanes, so that neither links the other"},
 	{"dashboard", []string{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "internal/adminapi",
-		"internal/agentapi/gatewayapi", "internal/unit/unitset",
+		"internal/agentapi/gatewayapi", "internal/unit/unitset", "internal/certs/logintoken",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
 		"app", "controller", "internal/assembly", "internal/conn/shares", "internal/host/hostnet", "internal/host/memlimit",
@@ -502,7 +503,7 @@ var leaves = map[string][]string{
 	"github.com/moby/ipvs":                   {"proxy/ipvs"},
 	"github.com/vishvananda/netlink":         {"proxy/ipvs", "proxy/nftables", "proxy/conntrack", "kubelet/podnetwork"},
 	"github.com/coreos/go-oidc":              {"apiserver/authn/oidc"},
-	"github.com/go-jose/go-jose":             {"apiserver/authn", "internal/cluster/agents/unittoken"},
+	"github.com/go-jose/go-jose":             {"apiserver/authn", "internal/cluster/agents/unittoken", "internal/certs/logintoken"},
 	"github.com/google/cel-go":               {"apiserver/expr", "internal/kubernetes/device", "apiserver/crd", "apiserver/admission/review", "apiserver/admission/policy", "controller/controllertest/assets/internal/authnconfig"},
 	"k8s.io/kube-openapi":                    {"apiserver/expr", "apiserver/openapi", "apiserver/wire", "apiserver/internal/fieldmanager", "apiserver/crd", "apiserver/admission/policy"},
 }

@@ -59,6 +59,11 @@ func TestAListThatIsNotRenewedIsAFailure(t *testing.T) {
 		var seen adminapi.ProblemList
 		s.get(plainUser, adminapi.ProblemsPath, &seen)
 		require.NotNil(s.t, find(seen.Current, problems.ListOutdated), "it qualifies everybody's list")
+		var e adminapi.Explanation
+		s.get(authn.System("admin"), adminapi.ExplainPath+"?resource=namespaces&name=default", &e)
+		require.Contains(s.t, e.Incomplete, "has not been renewed")
+		s.get(plainUser, adminapi.ProblemsPath+"?inherited", &seen) // as the dashboard does
+		require.Equal(s.t, e.Incomplete, seen.Incomplete)
 		current, _, err := s.plane().Problems(s.t.Context())
 		s.must(err)
 		require.True(s.t, slices.ContainsFunc(current, func(p controlplane.Problem) bool { return p.Cause == problems.ListOutdated }))
