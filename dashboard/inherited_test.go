@@ -33,10 +33,10 @@ import (
 const shopTable = "?kind=shops.example.com"
 
 // shopConfig gives each shop a set of one unit. bob may read only the shops.
-func shopConfig(needs agent.Needs) controlplane.Config {
+func shopConfig(needs agent.Needs, ordered bool) controlplane.Config {
 	deploy := func(ctx context.Context, c client.Client, s *shop) (controller.Result, error) {
 		_, err := client.For(c, taskSets).CreateOrUpdate(ctx, s.Namespace, s.Name+"-set", func(set *agent.Set[taskSpec]) error {
-			set.Spec.Template.Spec = s.Spec
+			set.Spec.Template.Spec, set.Spec.Ordered = s.Spec, ordered
 			return controller.Own(s, set, shops.Kind())
 		})
 		return controller.Result{}, err
@@ -91,16 +91,20 @@ func TestAnOwnerIsNeverGreenBetweenCrashes(t *testing.T) {
 	for name, policy := range policies {
 		for _, after := range []time.Duration{0, 40 * time.Second, 75 * time.Second} {
 			t.Run(fmt.Sprint(name, " after ", after), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { testCrashes(t, policy, after) })
+				synctest.Test(t, func(t *testing.T) { testCrashes(t, shopConfig(agent.Needs{Policy: policy}, false), after) })
 			})
 		}
 	}
+	t.Run("ordered", func(t *testing.T) {
+		cfg := shopConfig(agent.Needs{Policy: policies["replaced"]}, true)
+		synctest.Test(t, func(t *testing.T) { testCrashes(t, cfg, 75*time.Second) })
+	})
 }
 
-func testCrashes(t *testing.T, policy agent.Policy, after time.Duration) {
+func testCrashes(t *testing.T, cfg controlplane.Config, after time.Duration) {
 	var broken atomic.Bool
 	broken.Store(true)
-	fleet := agenttest.New(t, shopConfig(agent.Needs{Policy: policy}))
+	fleet := agenttest.New(t, cfg)
 	fleet.AddAgent(crashingAgent("a", after, &broken))
 	applyShop(t, fleet, 1)
 	cp := fleet.ControlPlane()

@@ -24,6 +24,10 @@ const (
 	// FailuresAnnotation is on a unit of a set, and counts the units that have failed in a row before it.
 	FailuresAnnotation = "agent.keelson.dev/failures"
 
+	// CrashesAnnotation is on a member of an ordered set, which cannot keep its failed units. It counts those with the member's name that
+	// have failed less than ten minutes apart, even if they had run for long enough to need no back-off.
+	CrashesAnnotation = "agent.keelson.dev/crashes"
+
 	// ProofAnnotation is on a unit that was created from an unproven template, and holds for how long it has to stay ready.
 	ProofAnnotation = "agent.keelson.dev/proof"
 

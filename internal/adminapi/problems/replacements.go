@@ -26,7 +26,7 @@ func judgeReplacements(object adminapi.ProblemObject, set *anySet, units func() 
 		return nil
 	}
 
-	// A set keeps its last three failed units. One that must remove them, to reuse their names, counts the early failures in a row.
+	// A set keeps its last three failed units. One that must remove them, to reuse their names, counts the failures in a row.
 	var kept, inARow int
 	for _, unit := range units() {
 		labels, s := unit.GetLabels(), status(unit)
@@ -38,8 +38,9 @@ func judgeReplacements(object adminapi.ProblemObject, set *anySet, units func() 
 			kept++
 		}
 		if isRecent(unit.GetCreationTimestamp().Time) {
-			n, _ := strconv.Atoi(unit.GetAnnotations()[agentapi.FailuresAnnotation]) // 0 without one
-			inARow = max(inARow, n)
+			early, _ := strconv.Atoi(unit.GetAnnotations()[agentapi.FailuresAnnotation]) // 0 without one
+			crashes, _ := strconv.Atoi(unit.GetAnnotations()[agentapi.CrashesAnnotation])
+			inARow = max(inARow, early, crashes)
 		}
 	}
 

@@ -32,6 +32,7 @@ type creation struct {
 	index    int    // with Ordered or Completions
 	replaces agentapi.Predecessor
 	failures int
+	crashes  int // see agentapi.CrashesAnnotation
 	proof    time.Duration
 	home     string // see agentapi.AsleepAnnotation; a unit that has one gets no proof
 	added    bool   // with home; see agentapi.AddedAnnotation

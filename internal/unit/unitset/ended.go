@@ -163,6 +163,18 @@ func (m *member) earlierFailures() int {
 	return int(before)
 }
 
+// crashes returns agentapi.CrashesAnnotation for the successor of an ended unit. The loss of its agent is no crash.
+func (m *member) crashes() int {
+	if !m.is(unitstate.Failed) || unitstatus.Failure(m.status) == "" || m.claimed() {
+		return 0
+	}
+	if m.endedAt().Sub(m.createdAt().Time) > failureMemory {
+		return 1
+	}
+	before, _ := strconv.ParseUint(m.unit.GetAnnotations()[agentapi.CrashesAnnotation], 10, 16)
+	return int(before) + 1
+}
+
 func (m *member) backoff() time.Duration {
 	if m.claimed() { // its successor waits for a claim of its own, so there is no loop to slow down
 		return 0

@@ -192,7 +192,7 @@ func (o *ordering) createMember(index int) {
 	}
 	for _, m := range o.retired {
 		if o.indexOf(m) == index && m.hash == c.revision.Hash && remaining(m.status.EndedAt, failureMemory, o.now) > 0 {
-			c.failures = m.failures()
+			c.failures, c.crashes = m.failures(), m.crashes()
 		}
 	}
 	o.creations = append(o.creations, c)

@@ -164,6 +164,9 @@ func (s *Sets) newUnit(owner *set, c creation) (kind.Instance, error) {
 	if c.failures > 0 {
 		annotations[agentapi.FailuresAnnotation] = strconv.Itoa(c.failures)
 	}
+	if c.crashes > 0 {
+		annotations[agentapi.CrashesAnnotation] = strconv.Itoa(c.crashes)
+	}
 	if c.home != "" {
 		annotations[agentapi.AsleepAnnotation] = c.home
 		unit.SetGenerateName(unit.GetGenerateName() + wakesLast)

@@ -214,7 +214,7 @@ func (s *Sets) validateTemplate(set *set, path *field.Path) field.ErrorList {
 	own := []string{
 		agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation, agentapi.ReplacesAnnotation,
 		agentapi.MemberAnnotation, agentapi.ClaimLabel, agentapi.ProofAnnotation, agentapi.PlannedAnnotation,
-		agentapi.AsleepAnnotation, agentapi.AddedAnnotation, agentapi.AwakeAnnotation, agentapi.WorseAnnotation,
+		agentapi.AsleepAnnotation, agentapi.AddedAnnotation, agentapi.AwakeAnnotation, agentapi.WorseAnnotation, agentapi.CrashesAnnotation,
 	}
 	for _, key := range own {
 		_, isLabel := metadata.Labels[key]
