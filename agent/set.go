@@ -184,8 +184,8 @@ type SetStatus[Spec any] struct {
 	//     Scaling or RolloutComplete, unknown with Paused, and false with ProgressDeadlineExceeded. A worse template ends the deadline at
 	//     once.
 	//   - TemplateAccepted: false with the reason Worse if the template of the rollout fails more requests than the stable one, unknown
-	//     with NoRequestServed while it has served none of the set's traffic, and true with Overruled after "rollout continue".
-	//     Otherwise it is absent. Updated, Ready and Stalled repeat the reason Worse.
+	//     with NoRequestServed while it has served none of the set's traffic or with RequestsUndecided while its requests are in doubt,
+	//     and true with Overruled after "rollout continue". Otherwise it is absent. Updated, Ready and Stalled repeat the reason Worse.
 	//   - DataInReplicas: the set has only Replicas, but lasting data, so it removes none of its units. Otherwise it is absent.
 	//   - ReplicaFailure: the API rejects the creation or deletion of a unit.
 	//   - Ready: Updated is true, no unit is failing, and at most MaxUnavailable online ones are unavailable.

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// A client that leaves within minPatience has changed its mind, which is no failure.
+	// A client that leaves within minPatience may have changed its mind; see evidence.Abandoned.
 	minPatience = 250 * time.Millisecond
 
 	// openAfter is how long a request must have lasted to be reported as open. That makes a rollout wait, which short ones should not.
@@ -77,16 +77,18 @@ func (u *unreported) take(rows []evidence.Row, hash string, now time.Time) []evi
 }
 
 // resultOf returns the result of the request or of its latest attempt. That tells nothing about the unit that it has reached if it was
-// invalid, if its client left at once, or if a planned stop has cut it short. None of these is a failure.
+// invalid, or if a planned stop has cut it short. Neither is a failure.
 func (s *search) resultOf(o outcome, waited time.Duration) (result evidence.Result, tells bool) {
 	r := s.reached
 	switch cutByUnit := o.failed() && !o.complete() && !s.severed; {
 	case o.limited():
 		return evidence.Failed, false
-	case o.source == "", o.rejected(), o.abandoned() && waited < minPatience: // Target.Starting has no source
+	case o.source == "", o.rejected(): // Target.Starting has no source
 		return evidence.Served, false
 	case r != nil && cutByUnit && r.stopsAsPlanned():
 		return evidence.Served, false
+	case o.abandoned() && waited < minPatience:
+		return evidence.Abandoned, r != nil
 	case o.abandoned():
 		return evidence.Hung, r != nil
 	case o.failed():
@@ -137,6 +139,9 @@ func (v *view) countAttemptLocked(a *attempt, now time.Time) {
 	result, tells := search.resultOf(a.outcome, now.Sub(a.inSet.began))
 	if s.risked && result == evidence.Served {
 		t.risked--
+	}
+	if a.outcome.abandoned() && search.avoids {
+		t.abandoned++
 	}
 
 	// A unit may be ready before it listens, which harms nobody while a sibling serves. So a refusal counts only if the request fails.

@@ -70,6 +70,7 @@ func (a *setAttempt) answered(code int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.replicas.noteReached(a.replica)
+	a.replica.template.abandoned = 0
 	a.sample.answeredBadly = code >= http.StatusInternalServerError
 	a.sample.outliers.answered(a.sample.health, a.sample, now)
 }

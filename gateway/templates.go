@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -12,9 +13,9 @@ const (
 	// All requests are drawn until each template has had evenSample of them, or a small canary would get too few to show a flaw.
 	evenSample = 50
 
-	// A template whose units are avoided is still drawn, or the evidence against it would end too soon. Its allowance is to fail
-	// firstRisked of those requests, and one more for every riskEvery that it could have had. Its failures from just before a rollout
-	// count toward firstRisked, since no comparison needs more of them.
+	// A template whose units are avoided is still drawn, or the evidence against it would end too soon. Its allowance is to leave
+	// firstRisked of those requests unserved, and one more for every riskEvery that it could have had. Its failures from just before a
+	// rollout count toward firstRisked, since no comparison needs more of them.
 	firstRisked = 8
 	riskEvery   = 25
 
@@ -31,11 +32,12 @@ type template struct {
 	provingSince    time.Time // when its latest unit with a proof was created; zero if it has none
 	worse           bool      // its set has reached that verdict, so it is neither drawn nor woken for a comparison
 
-	served, failed int // ever, at this gateway
+	served, failed int // ever, at this gateway; an abandoned request has failed
+	abandoned      int // since its latest response
 	failedAlone    int // in a row, before there was another template
 	drawn          int // the drawn requests that it has got
 	offered        int // the requests that it could have had while it was risky
-	risked         int // of those, the ones that are in flight or have failed, since a hang shows late
+	risked         int // of those, the ones that are in flight or were not served, since a hang shows late
 	unreported
 }
 
@@ -44,6 +46,9 @@ func (t *template) allows() bool {
 	t.offered++
 	return t.risked < max(0, firstRisked-t.failedAlone)+t.offered/riskEvery
 }
+
+// mute reports whether the template has stopped responding, however soon its clients give up. Its units need not be suspects then.
+func (t *template) mute() bool { return t.abandoned >= firstRisked }
 
 // templates divides the requests of a set among its templates, so that their results can be compared. It does no I/O.
 type templates struct {
@@ -103,14 +108,17 @@ func (ts *templates) named(hash string) *template {
 // draw returns a unit of a random template instead of the usual choice, and records in s which other template had the same chance. The
 // candidates depend only on earlier requests, so avoiding a unit favors neither template.
 func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *limit, s *sample, now time.Time) *replica {
+	if usual.template.mute() {
+		usual = cmp.Or(ts.pickResponding(rs, d, requests, now), usual)
+	}
 	ts.candidates = append(ts.candidates[:0], usual)
 	usualLoad := requests.units.taken(usual.unit.GetUID())
 	for _, t := range ts.all {
-		if t == usual.template || t.worse {
+		if t == usual.template {
 			continue
 		}
-		r, _ := rs.pickAmong(t.ready, d, requests, now)
-		if r == nil || r.failure(d, now) != nil || now.Before(r.unstableUntil) {
+		r := t.pick(rs, d, requests, now)
+		if r == nil {
 			continue
 		}
 
@@ -119,7 +127,7 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 		fits := load <= usualLoad || (d.fills && load < d.concurrency)
 		switch {
 		case risky(r, usual, d): // a unit that hangs only looks busy
-			fits = (fits || r.silent) && t.allows()
+			fits = (fits || r.silent || t.mute()) && t.allows()
 		case min(t.drawn, usual.template.drawn) >= evenSample: // as many requests then move one way as the other
 			fits = fits && rs.intN(len(usual.template.ready)) < len(t.ready)
 		}
@@ -141,10 +149,37 @@ func (ts *templates) draw(rs *replicas, usual *replica, d *demand, requests *lim
 	return r
 }
 
+// pickResponding returns a unit of a template that is not mute, if one can take the request and is not avoided. Otherwise it returns nil.
+func (ts *templates) pickResponding(rs *replicas, d *demand, requests *limit, now time.Time) *replica {
+	for _, t := range ts.all {
+		r := t.pick(rs, d, requests, now)
+		if r == nil || t.mute() || r.suspect() {
+			continue
+		}
+		if requests.units.taken(r.unit.GetUID()) < requests.units.limit {
+			return r
+		}
+	}
+	return nil
+}
+
+// pick returns the unit with which the template takes part in a draw, or nil.
+func (t *template) pick(rs *replicas, d *demand, requests *limit, now time.Time) *replica {
+	if t.worse {
+		return nil
+	}
+	r, _ := rs.pickAmong(t.ready, d, requests, now)
+	if r == nil || r.failure(d, now) != nil || now.Before(r.unstableUntil) {
+		return nil
+	}
+	return r
+}
+
 // risky reports whether a request is less likely to be served by r than by the usual choice. Without a Concurrency, a unit that has fallen
 // silent gets too few requests to become a suspect.
 func risky(r, usual *replica, d *demand) bool {
-	doubted := r.suspect() || (r.silent && !d.fills)
+	onlyMute := r.template.mute() && !usual.template.mute()
+	doubted := r.suspect() || (r.silent && !d.fills) || onlyMute
 	return doubted && r != usual && !usual.suspect()
 }
 

@@ -3,6 +3,7 @@ package gateway_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -269,6 +270,41 @@ func TestRequestsWithoutAResponseHoldARolloutUntilTheyFail(t *testing.T) {
 		time.Sleep(25 * time.Second)
 		require.Contains(t, c.verdict().Text, "got no response in time")
 	})
+}
+
+func TestATemplateThatHangsGetsFewRequestsHoweverSoonClientsLeave(t *testing.T) {
+	for _, target := range []string{"pool?h2", "pool?concurrency=10"} {
+		for _, patience := range []time.Duration{usualTime * 3 / 2, 200 * time.Millisecond} { // the first makes no unit a suspect
+			t.Run(fmt.Sprint(target, " ", patience), func(t *testing.T) {
+				inService(t, func(t *testing.T, s *service) {
+					var repaired atomic.Bool
+					c, _ := s.startCanary(serving(0), func(w http.ResponseWriter, r *http.Request) {
+						if repaired.Load() {
+							serveCall(w, r)
+						} else {
+							hangCall(w, r)
+						}
+					})
+					shareOf := func(requests int) int32 {
+						c.updated.Store(0)
+						for range requests {
+							c.front.call(target, patience)
+							time.Sleep(100 * time.Millisecond)
+						}
+						return c.updated.Load()
+					}
+					shareOf(100)
+					require.LessOrEqual(t, shareOf(100), int32(6), "of 100: one in 25")
+					c.requireAnswer(evidence.Worse)
+					key := evidence.Key{Kind: apps.Kind().String(), Namespace: "default", Name: "pool"}
+					require.Regexp(t, `, and clients abandoned \d+ more$`, c.store.Describe(key, time.Now())[0])
+
+					repaired.Store(true)
+					require.Greater(t, shareOf(300), int32(24), "of 300: over twice the allowance")
+				})
+			})
+		}
+	}
 }
 
 func TestATemplateThatHasLongHungGetsFewRequestsBesideItsFix(t *testing.T) {

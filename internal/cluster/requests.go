@@ -78,6 +78,7 @@ func (c *Core) requestTroubles(ctx context.Context) map[adminapi.ProblemObject]p
 		}
 		set, err := client.For(c.As("apiserver"), kind.Untyped(sets)).Get(ctx, key.Namespace, key.Name, client.Cached())
 		if apierrors.IsNotFound(err) {
+			c.agents.Evidence.Release(key) // reports can arrive after the deletion
 			continue
 		}
 		requests := problems.SetRequests{Trouble: trouble}

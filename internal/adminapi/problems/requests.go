@@ -19,7 +19,7 @@ type SetRequests struct {
 func judgeRequests(set adminapi.ProblemObject, t SetRequests) (all []finding) {
 	if t.Failing {
 		entry := fmt.Sprintf("%s (%d of %d)", describe(set), t.Recent.Bad(), t.Recent.Total())
-		failing := found(RequestsFailing, set, t.Recent.Lately())
+		failing := found(RequestsFailing, set, t.Recent.String())
 		if t.Stopped {
 			failing.Remedy = `its rollout has been stopped, so this should pass; "rollout status" shows whether the set has gone back`
 		} else if t.Owner != "" { // it would restore the template after an undo
@@ -39,7 +39,7 @@ func judgeRequests(set adminapi.ProblemObject, t SetRequests) (all []finding) {
 func judgeOwnFailures(user string, recent evidence.Counts) finding {
 	name := strings.TrimPrefix(user, gatewayapi.UserPrefix)
 	object := adminapi.ProblemObject{Resource: gatewayapi.Resource, Kind: "Gateway", Name: name}
-	message := fmt.Sprintf("it has itself failed or refused %d of %d requests in the last minute", recent.Bad(), recent.Total())
+	message := fmt.Sprintf("it has itself failed or refused %d of %d requests lately", recent.Bad(), recent.Total())
 	entry := fmt.Sprintf("%s (%d of %d)", name, recent.Bad(), recent.Total())
 	return found(GatewayFailing, object, message).about(user).listed("gateways that fail or refuse requests", entry)
 }

@@ -54,7 +54,8 @@
 //	go test ./internal/tests/clustersim -run Service -strict -triggers bad-machine -seeds 100 -longest 5m
 //
 // The triggers traffic-* have what real clients do: one address for all users, health checks, abandoned polls, responses that break late,
-// and cold starts (realclients_test.go). With these and those of health, each gateway must have reported what its clients saw.
+// batches, hasty clients and cold starts (realclients_test.go). With these and those of health, each gateway must have reported what its
+// clients saw.
 //
 // TestService also runs the command status (commandline_test.go). Once clients, a controller, a watch or a gateway have been failing for a
 // minute, a problem must name the cause, and without a fault there must be none (problems_test.go, loopfaults_test.go). Most seeds have a

@@ -66,12 +66,44 @@ func rollOutUseless(f flaw) func(*service) {
 
 		s.releaseProgram(1, s.drawProgram(f))
 		s.sleep(a.proof() + 100*time.Second)
-		set, err := client.For(s.client(), unitSets).Get(s.ctx, "default", a.name)
-		if s.must("read "+a.name, err) && set.Status.StableRevision != 1 {
-			s.verdict.reportf(uselessCheck, a, "a template that %s has become stable", f)
-		}
-		s.release(0, "")
+		s.checkUseless(a, f)
 	}
+}
+
+// checkUseless checks that a template with a flaw has not become stable, and undoes its rollout.
+func (s *service) checkUseless(a *app, f flaw) {
+	set, err := client.For(s.client(), unitSets).Get(s.ctx, "default", a.name)
+	if s.must("read "+a.name, err) && set.Status.StableRevision != 1 {
+		s.verdict.reportf(uselessCheck, a, "a template that %s has become stable", f)
+	}
+	s.release(0, "")
+}
+
+// rollOutBetweenBatches rolls out a template that fails every user, while the only requests come in batches, often from hasty clients.
+func (s *service) rollOutBetweenBatches() {
+	a, f := s.apps[0], pick(s.rand, failsAll, hangs)
+	who := caller{address: balancerAddress, patience: pick(s.rand, 100*time.Millisecond, 0)}
+	size, silence := 10+s.rand.IntN(30), 35*time.Second+upTo(s.rand, 85*time.Second)
+	s.verdict.tellf(a, "clients with a patience of %v send %d requests every %v", who.patience, size, silence)
+	sendBatch := func() {
+		for range size {
+			q := &request{target: target{app: a}, caller: who, through: pick(s.rand, s.entrances.open()...), port: "http"}
+			s.users.Go(func() { s.send(q) })
+			s.sleep(upTo(s.rand, 100*time.Millisecond))
+		}
+	}
+
+	s.excused = excuseAll
+	s.quiet.Store(true)
+	defer s.quiet.Store(false)
+	sendBatch()
+	before := upTo(s.rand, silence)
+	s.wait(before)
+	s.releaseProgram(1, s.drawProgram(f))
+	s.wait(silence - before)
+	sendBatch()
+	s.wait(silence)
+	s.checkUseless(a, f)
 }
 
 // rollOutCold rolls out a good template, each of whose units fails its first requests.
@@ -153,7 +185,9 @@ func (s *service) checkCounts(a *app) {
 		}
 
 		s.count(countsJudged, 1)
-		if got := e.reports.add(a.name, nil); got.Total() != sent || got.Bad() < failed || got.Bad() > failed+unclear {
+		got := e.reports.add(a.name, nil)
+		got.Hung += got.Abandoned // its clients cannot tell them apart
+		if got.Total() != sent || got.Bad() < failed || got.Bad() > failed+unclear {
 			s.verdict.reportf(countCheck, a, "%s has reported that %d of %d requests failed, but its clients saw %d to %d of %d fail",
 				e.process.name, got.Bad(), got.Total(), failed, failed+unclear, sent)
 		}

@@ -117,6 +117,7 @@ var triggers = []trigger{
 
 	ofTraffic("traffic-errors", rollOutUseless(failsAll)),
 	ofTraffic("traffic-hangs", rollOutUseless(hangs)),
+	ofTraffic("traffic-batches", (*service).rollOutBetweenBatches),
 	ofTraffic("traffic-cold", (*service).rollOutCold),
 	ofTraffic("traffic-polls", (*service).rollOutAmongPolls),
 

@@ -136,6 +136,62 @@ func TestTheProblemOfASetThatHangsEndsWithTheSet(t *testing.T) {
 	})
 }
 
+func TestAnOutageOfBatchesIsAProblemUntilSomethingEndsIt(t *testing.T) {
+	testenv.Long(t)
+	for name, c := range map[string]struct {
+		hangs  bool
+		change func(*setSpec) // nil to send a batch that is served
+	}{
+		"successes":              {},
+		"successes after a hang": {hangs: true},
+		"a rollout":              {change: func(spec *setSpec) { spec.Template.Spec.Ports[0].Name = "web" }},
+		"no replicas":            {change: func(spec *setSpec) { spec.Replicas = new(int32(0)) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				var repaired atomic.Bool
+				s.startWeb(func(_ string, l net.Listener) error {
+					return http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+						switch {
+						case repaired.Load():
+						case c.hangs:
+							<-r.Context().Done()
+						default:
+							w.WriteHeader(http.StatusInternalServerError)
+						}
+					}))
+				})
+				g := s.webGateway(s.client(), gateway.Config{})
+				defer g.Close()
+				sendBatch := func() {
+					for range 40 {
+						ctx, cancel := context.WithTimeout(s.t.Context(), 100*time.Millisecond)
+						g.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+						cancel()
+					}
+				}
+				isFailing := func(l adminapi.ProblemList) bool { return find(l.Current, problems.RequestsFailing) != nil }
+
+				sendBatch()
+				time.Sleep(2 * time.Minute)
+				sendBatch()
+				s.await(4*gatewayapi.ReportInterval, isFailing)
+				time.Sleep(6 * time.Minute)
+				require.Contains(s.t, s.awaitProblem(problems.RequestsFailing).Message, "80 of the last 80 requests failed")
+				require.Nil(s.t, find(s.list().Ended, problems.RequestsFailing))
+
+				repaired.Store(true)
+				if c.change != nil {
+					s.applySet(c.change)
+				} else {
+					sendBatch()
+				}
+				s.await(time.Minute, func(l adminapi.ProblemList) bool { return !isFailing(l) })
+			})
+		})
+	}
+}
+
 func TestOrdinaryRequestsAreNoProblem(t *testing.T) {
 	testenv.Long(t)
 	for name, handle := range map[string]webHandler{

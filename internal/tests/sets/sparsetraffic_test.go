@@ -35,6 +35,36 @@ func TestSparseTrafficHoldsABadTemplate(t *testing.T) {
 	}
 }
 
+func TestSilenceDoesNotExcuseATemplateThatHasCeasedToServe(t *testing.T) {
+	testenv.Long(t)
+	for name, restarts := range map[string]bool{"one leader": false, "a new leader": true} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				s := newSite(f, setSpec{Replicas: new(int32(3)), MinReadySeconds: 30}, agent.Needs{})
+				stable := f.servers()
+				f.roll("late")
+				f.Advance(10 * time.Second)
+				s.failed.Store(0)
+				s.broken.Store(true)
+				for s.failed.Load() < 4 {
+					f.Advance(usualGap)
+				}
+				s.pause.Store(true)
+				f.Advance(10 * time.Second)
+				if restarts {
+					f.RestartControlPlane()
+				}
+				f.Advance(2 * time.Minute)
+				f.undisturbed(stable...)
+
+				s.pause.Store(false)
+				s.awaitVerdict()
+				s.requireWorse()
+			})
+		})
+	}
+}
+
 func TestWaitingForTrafficDoesNotUseUpTheDeadline(t *testing.T) {
 	testenv.Long(t)
 	for name, c := range map[string]struct {

@@ -37,6 +37,7 @@ var (
 type verdictCase struct {
 	name                string
 	leastRate, mostRate float64 // of the users, in requests a second; 0 means no traffic, and 100
+	batches             bool    // instead, with 35 to 120 s of silence between them
 	adjust              func(*trialSetting)
 
 	fails func(*trialRequest) bool // nil means never
@@ -77,6 +78,12 @@ func isUpdated(q *trialRequest) bool { return q.updated }
 
 func isCold(q *trialRequest) bool { return q.updated && q.cold }
 
+// isSlowRoute is true for requests that outlast their clients with both templates.
+func isSlowRoute(q *trialRequest) bool { return q.luck < 0.3 }
+
+// beColdInABatch begins the rollout just before a batch.
+func beColdInABatch(s *trialSetting) { s.IntoSilence = s.Silence - 1500*time.Millisecond }
+
 func proveEachStep(s *trialSetting) { s.MinReadySeconds = 15 }
 
 func bePatient(s *trialSetting) { s.Patience = time.Minute }
@@ -92,6 +99,16 @@ func loadPools(s *trialSetting) {
 	s.Latency, s.Rate, s.Concurrency = time.Second, 0.6*poolSize*float64(s.Replicas), min(s.Concurrency, poolSize)
 }
 
+// beImpatient makes the clients give up after 100 ms. In half of the sets, that is too soon after the usual latency to suspect a unit.
+func beImpatient(s *trialSetting) {
+	s.Patience = 100 * time.Millisecond
+	if s.Seed%2 == 0 {
+		s.Latency = 60 * time.Millisecond
+	}
+}
+
+func failsAFifth(q *trialRequest) bool { return q.updated && q.luck < 0.2 }
+
 var verdictCases = []verdictCase{
 	{name: "fails all", leastRate: 1, recovers: true, prompt: true, fails: isUpdated},
 	{name: "hangs", leastRate: 1, recovers: true, fails: isUpdated, how: byHanging},
@@ -100,7 +117,12 @@ var verdictCases = []verdictCase{
 	{name: "hangs, marked", leastRate: 1, mostRate: 2, checks: 5, fails: isUpdated, how: byHanging},
 	{name: "breaks, marked", leastRate: 1, mostRate: 2, checks: 5, adjust: bePatient, fails: isUpdated, how: byBreaking},
 	{name: "fails, unmarked", leastRate: 1, mostRate: 1, checks: 100, unmarked: true, missesPer100: 100, fails: isUpdated},
-	{name: "fails a fifth", leastRate: 20, missesPer100: 10, fails: func(q *trialRequest) bool { return q.updated && q.luck < 0.2 }},
+	{name: "fails a fifth", leastRate: 20, missesPer100: 10, fails: failsAFifth},
+	{name: "fails, batches", batches: true, fails: isUpdated},
+	{name: "hangs, batches", batches: true, fails: isUpdated, how: byHanging},
+	{name: "a fifth, batches", batches: true, missesPer100: 20, fails: failsAFifth},
+	{name: "hangs, 100 ms", leastRate: 1, mostRate: 30, adjust: beImpatient, recovers: true, fails: isUpdated, how: byHanging},
+	{name: "hangs, both", batches: true, adjust: beImpatient, fails: isUpdated, how: byHanging},
 
 	{name: "cold start", leastRate: 1, good: true, missesPer100: 1, fails: isCold},
 	{name: "cold, in steps", leastRate: 1, mostRate: 10, good: true, missesPer100: 1, adjust: proveEachStep, fails: isCold},
@@ -109,6 +131,10 @@ var verdictCases = []verdictCase{
 	{name: "one client", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.client == 0 }},
 	{name: "machine cut", leastRate: 1, mostRate: 30, good: true, missesPer100: 1, cut: true},
 	{name: "dependency", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.inOutage }},
+	{name: "good, batches", batches: true, good: true, missesPer100: 1},
+	{name: "cold, batches", batches: true, good: true, missesPer100: 1, adjust: beColdInABatch, fails: isCold},
+	{name: "good, 100 ms", leastRate: 1, mostRate: 30, good: true, missesPer100: 1, adjust: beImpatient, fails: isSlowRoute, how: byHanging},
+	{name: "good, both", batches: true, good: true, missesPer100: 1, adjust: beImpatient, fails: isSlowRoute, how: byHanging},
 	{name: "good", leastRate: 1, good: true, timely: true},
 	{name: "no traffic", good: true, timely: true},
 }
@@ -173,7 +199,7 @@ func (c verdictCase) check(t *testing.T, results []trialResult) {
 	slices.Sort(times)
 	slices.Sort(took)
 	median := took[len(took)/2]
-	row := fmt.Sprintf("%-15s stopped %d of %d; took: median %v, most %v", c.name, stopped, len(results), median, took[len(took)-1])
+	row := fmt.Sprintf("%-16s stopped %d of %d; took: median %v, most %v", c.name, stopped, len(results), median, took[len(took)-1])
 	if len(shares) > 0 {
 		row += fmt.Sprintf("; served after 30 s: median %.2f, least %.2f", shares[len(shares)/2], shares[0])
 	}
@@ -212,6 +238,10 @@ type trialSetting struct {
 	// A dependency fails a share of the requests for a while. OutageFrom is relative to the start of the rollout.
 	OutageFrom, OutageFor time.Duration
 	OutageShare           float64
+
+	// A Batch of requests is spread over BatchFor. The rollout begins IntoSilence after the last of BatchesBefore.
+	Batch, BatchesBefore           int
+	BatchFor, Silence, IntoSilence time.Duration
 }
 
 func (c verdictCase) drawSetting(seed uint64) trialSetting {
@@ -230,6 +260,11 @@ func (c verdictCase) drawSetting(seed uint64) trialSetting {
 	}
 	s.Latency = 20 * time.Millisecond
 	s.WarmUp, s.BreakAfter = time.Duration(1+random.IntN(5))*time.Second, time.Duration(1+random.IntN(30))*time.Second
+	if c.batches {
+		s.Batch, s.BatchesBefore = 20+random.IntN(81), 1+random.IntN(3)
+		s.BatchFor, s.Silence = time.Duration(random.IntN(5))*time.Second, time.Duration(35+random.IntN(86))*time.Second
+		s.IntoSilence = time.Duration(random.Int64N(int64(s.Silence))).Truncate(time.Second)
+	}
 	if c.adjust != nil {
 		c.adjust(&s)
 	}
@@ -292,10 +327,14 @@ func runTrial(t *testing.T, c verdictCase, setting trialSetting, judged bool) (r
 }
 
 func (r *rolloutTrial) run() trialResult {
-	r.rollsAt = time.Now().Add(trafficBeforeRollout)
+	before := trafficBeforeRollout
+	if r.batches {
+		before = time.Duration(r.BatchesBefore)*(r.BatchFor+r.Silence) - r.Silence + r.IntoSilence
+	}
+	r.rollsAt = time.Now().Add(before)
 	stop := r.startTraffic()
 	defer stop()
-	r.Advance(trafficBeforeRollout)
+	r.Advance(before)
 	r.change(func(s *setSpec) { s.Template.Spec.Version, s.MinReadySeconds = "2", r.MinReadySeconds })
 	if r.cut {
 		r.cutNewMachine()
@@ -344,6 +383,14 @@ func (r *rolloutTrial) measureRecovery(stop func()) float64 {
 func (r *rolloutTrial) startTraffic() (stop func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	r.requests.Go(func() {
+		for r.batches && ctx.Err() == nil {
+			for range r.Batch {
+				r.send()
+				rungroup.Sleep(ctx, r.BatchFor/time.Duration(r.Batch))
+			}
+			rungroup.Sleep(ctx, r.Silence)
+		}
+
 		rate := r.Rate * (1 + r.checks)
 		for rate > 0 && rungroup.Sleep(ctx, time.Duration(r.random.ExpFloat64()/rate*float64(time.Second))) {
 			if r.checks > 0 && r.random.Float64()*rate > r.Rate {

@@ -10,6 +10,10 @@ const (
 	Served Result = iota // or at least it has not failed
 	Failed               // with a status of 500 or above, a refusal at a limit, or a broken response
 	Hung                 // its client has given up before the response
+
+	// Abandoned means that its client has left so soon that it may have changed its mind. That is no success, and a failure only where
+	// nothing is served.
+	Abandoned
 )
 
 // Counts has the results of some requests. The zero value has none.
@@ -17,6 +21,10 @@ type Counts struct {
 	Served int64 `json:"served,omitempty"`
 	Failed int64 `json:"failed,omitempty"`
 	Hung   int64 `json:"hung,omitempty"`
+
+	// Release 896201d6 lacks this field. Its gateways report these requests as served, but not for a template. Its members take a row
+	// without other counts for open requests, which makes a rollout wait.
+	Abandoned int64 `json:"abandoned,omitempty"`
 }
 
 // Count adds one request.
@@ -28,6 +36,8 @@ func (c *Counts) Count(result Result) {
 		c.Failed++
 	case Hung:
 		c.Hung++
+	case Abandoned:
+		c.Abandoned++
 	}
 }
 
@@ -36,22 +46,23 @@ func (c *Counts) Add(other Counts) {
 	c.Served += other.Served
 	c.Failed += other.Failed
 	c.Hung += other.Hung
+	c.Abandoned += other.Abandoned
+}
+
+// strict returns the counts with the abandoned requests as hung.
+func (c Counts) strict() Counts {
+	return Counts{Served: c.Served, Failed: c.Failed, Hung: c.Hung + c.Abandoned}
 }
 
 func (c Counts) valid() bool {
-	return min(c.Served, c.Failed, c.Hung) >= 0 && max(c.Served, c.Failed, c.Hung) <= maxCount
+	return min(c.Served, c.Failed, c.Hung, c.Abandoned) >= 0 && max(c.Served, c.Failed, c.Hung, c.Abandoned) <= maxCount
 }
 
 // Bad returns how many requests have failed or hung.
 func (c Counts) Bad() int64 { return c.Failed + c.Hung }
 
-// Total returns the number of requests.
+// Total returns the number of requests, without the abandoned ones.
 func (c Counts) Total() int64 { return c.Served + c.Bad() }
-
-// Lately describes recent counts.
-func (c Counts) Lately() string {
-	return fmt.Sprintf("%d of %d requests failed in the last minute%s", c.Bad(), c.Total(), c.hungSuffix())
-}
 
 func (c Counts) hungSuffix() string {
 	if c.Hung == 0 {

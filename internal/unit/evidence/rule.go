@@ -32,7 +32,7 @@ type Verdict struct {
 	// stable unit to compare with.
 	Unserved bool
 
-	// Blameless means that it is Unserved only for lack of requests.
+	// Blameless means that the Answer is NotYetKnown only for lack of requests.
 	Blameless bool
 
 	// Recheck is when to ask again, since time alone may change the Answer. It is 0 if only a report can.
@@ -50,19 +50,22 @@ const (
 	// Requests that fail together, as in a cold start or a crash, are not independent. So those of one sliceTime count as at most maxAtOnce.
 	maxAtOnce = 4
 
-	// The test begins again after forgetAfter without a toss. A rollout waits a little longer than that after a burst, so the cold starts
-	// of its steps do not add up.
+	// The test begins again once the new template has served for forgetAfter without a toss; see window.held. A rollout waits a little
+	// longer than that after a burst, so the cold starts of its steps do not add up.
 	forgetAfter = 45 * time.Second
 
 	// longTime is how long a rollout waits to see how open requests end. A response that has lasted so long may never end.
 	longTime = time.Minute
 
-	// It is no coincidence if the stable template has served manyServed requests, and the new one has got none.
+	// So many served requests are no coincidence. They show that earlier failures are over, or that a template that got none is passed over.
 	manyServed = 32
+
+	// A set has traffic until maxQuiet after its latest request. Nothing tells the end of the traffic from the pause after a batch.
+	maxQuiet = 5 * time.Minute
 )
 
-// judge applies the rule, given the rhythm of the whole set.
-func (t *trial) judge(traffic rhythm, now time.Time) Verdict {
+// judge applies the rule, given when the latest request for a unit of the set was reported.
+func (t *trial) judge(requestedAt, now time.Time) Verdict {
 	u, s := &t.updated, &t.stable
 	if t.tosses.worse() {
 		return Verdict{Answer: Worse, Text: comparison{updated: u.drawn, stable: s.drawn}.String()}
@@ -70,18 +73,24 @@ func (t *trial) judge(traffic rhythm, now time.Time) Verdict {
 
 	current := func(reportedAt time.Time) bool { return now.Sub(reportedAt) < ReportLag }
 	open, failed := current(u.openAt), u.all.Bad()+u.drawn.Bad() > 0
-	all, recent := comparison{updated: u.all, stable: s.all}, t.recent(now)
+	silence := now.Sub(requestedAt)
+	hasTraffic := silence < maxQuiet
+	falters := silence >= ReportLag+2*t.longestPause // longer than is usual, since each pause of the deadline begins it again
+
+	all := comparison{updated: u.all, stable: s.all}
+	doubt, doubted := t.doubt(now)
 	v := Verdict{Answer: NotYetKnown, Text: all.String(), Recheck: time.Second}
 	switch {
 	case !u.hasServed && failed: // a pause in the traffic is no excuse
 		v.Unserved, v.Recheck = true, 0
-	case !u.hasServed && (open || traffic.continues(now)):
+	case !u.hasServed && (open || hasTraffic):
 		v.Unserved, v.Text = true, "the set has traffic, and this template has yet to serve a request"
-		v.Blameless = !open && (s.all.Served < manyServed || traffic.falters(now))
+		v.Blameless = !open && (s.all.Served < manyServed || falters)
 	case !u.hasServed:
 		return Verdict{}
-	case recent.leans():
-		v.Text = recent.String()
+	case doubted: // only successes end that, which can take several batches
+		v.Text = doubt.String()
+		v.Blameless = hasTraffic && !current(requestedAt) && t.recovers()
 	case open && now.Sub(u.firstOpenAt) < longTime: // they may yet break or hang
 		v.Text += ", and others have yet to end"
 	case current(u.stuckAt) && !current(s.stuckAt):
@@ -94,6 +103,13 @@ func (t *trial) judge(traffic rhythm, now time.Time) Verdict {
 
 // comparison has the requests of the two templates of a rollout.
 type comparison struct{ updated, stable Counts }
+
+func (c *comparison) add(other comparison) {
+	c.updated.Add(other.updated)
+	c.stable.Add(other.stable)
+}
+
+func (c comparison) bad() int64 { return c.updated.Bad() + c.stable.Bad() }
 
 func (c comparison) String() string {
 	text := fmt.Sprintf("%d of %d requests failed", c.updated.Bad(), c.updated.Total())
@@ -118,18 +134,11 @@ type tosses struct {
 }
 
 func (t *tosses) add(c comparison, now time.Time) {
-	if c.updated.Bad()+c.stable.Bad() == 0 {
-		return
-	}
-	if now.Sub(t.latestAt) >= forgetAfter {
-		*t = tosses{}
-	}
 	if now.Sub(t.latestAt) >= sliceTime {
 		t.updated, t.stable = t.sum()
 		t.latest, t.latestAt = comparison{}, now
 	}
-	t.latest.updated.Add(c.updated)
-	t.latest.stable.Add(c.stable)
+	t.latest.add(c)
 }
 
 func (t *tosses) sum() (updated, stable float64) {

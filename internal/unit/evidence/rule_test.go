@@ -170,6 +170,13 @@ func TestRuleInRollouts(t *testing.T) {
 		"dependency fails":         {leastRate: 1, least: seeds, most: seeds, behave: func(*request) (Result, int) { return Failed, 0 }},
 		"one client fails the new": {leastRate: 20, least: seeds * 9 / 10, most: seeds, behave: framed},
 
+		"abandoned alike": {most: seeds / 100, behave: func(q *request) (Result, int) {
+			if q.IntN(2) == 0 {
+				return Abandoned, 0
+			}
+			return Served, 0
+		}},
+
 		"cold start":        {leastRate: 1, behave: func(q *request) (Result, int) { return failIf(q.updated && q.tick < 6) }},
 		"good":              {median: 1.2, behave: func(*request) (Result, int) { return Served, 0 }},
 		"background errors": {median: 1.2, behave: func(q *request) (Result, int) { return failIf(q.IntN(50) == 0) }},

@@ -12,7 +12,7 @@ const (
 	maxSets    = 20_000
 	maxSources = 10_000
 
-	// sourceLife is how long a report is recognized if it is sent again.
+	// sourceLife is how long a report is recognized if it is sent again, and how long a silent gateway is taken to exist.
 	sourceLife = 5 * time.Minute
 )
 
@@ -22,7 +22,8 @@ type Key struct {
 	Namespace, Name string
 }
 
-// Store has the evidence of the sets that have traffic or a rollout. The zero value is empty, and a nil Store stays empty.
+// Store has the evidence of the sets that have traffic, a rollout, or failures that no successes have followed.
+// The zero value is empty, and a nil Store stays empty.
 type Store struct {
 	mu       sync.Mutex
 	sets     map[Key]*record
@@ -33,12 +34,12 @@ type Store struct {
 }
 
 type record struct {
-	traffic    window
-	served     rhythm
-	avoided    map[string]avoidance // by unit
-	reportedAt time.Time
-	worseAt    time.Time // when the controller was last given that answer
-	trial      *trial    // nil without a rollout
+	traffic     window
+	requestedAt time.Time            // when the latest request that reached a unit was reported
+	avoided     map[string]avoidance // by unit
+	reportedAt  time.Time
+	worseAt     time.Time // when the controller was last given that answer
+	trial       *trial    // nil without a rollout
 }
 
 type source struct{ user, name string }
@@ -49,7 +50,7 @@ type received struct {
 }
 
 // OnChange sets the function that is called when a report changes more than the Text of a Verdict for a kind. It must not block.
-// It also forgets the rollouts of that kind, which are those of an earlier term.
+// It also forgets the rollouts of that kind and releases its failures, which are those of an earlier term.
 func (s *Store) OnChange(kind string, changed func(Key)) {
 	if s == nil {
 		return
@@ -63,6 +64,7 @@ func (s *Store) OnChange(kind string, changed func(Key)) {
 	for key, r := range s.sets {
 		if key.Kind == kind {
 			r.trial = nil
+			r.traffic.release()
 		}
 	}
 }
@@ -79,15 +81,15 @@ func (s *Store) Judge(key Key, rollout Rollout, now time.Time) Verdict {
 	if r.trial == nil || r.trial.Rollout != rollout {
 		r.trial = &trial{Rollout: rollout, began: now}
 	}
-	r.trial.verdict = r.trial.judge(r.served, now)
+	r.trial.verdict = r.trial.judge(r.requestedAt, now)
 	if r.trial.verdict.Answer == Worse {
 		r.worseAt = now
 	}
 	return r.trial.verdict
 }
 
-// Resume precedes Judge for a rollout whose stored verdict is Unserved. If the verdict comes from another member or an earlier process, the
-// requests behind it are lost, so the set is assumed to have the sparsest traffic.
+// Resume precedes Judge for a rollout whose stored verdict is NotYetKnown. If the verdict comes from another member or an earlier process,
+// the requests behind it are lost, so the set is assumed to have just had one.
 func (s *Store) Resume(key Key, now time.Time) {
 	if s == nil {
 		return
@@ -95,7 +97,7 @@ func (s *Store) Resume(key Key, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r := s.recordLocked(key); r.trial == nil {
-		r.served = rhythm{servedAt: now, pause: maxQuiet / quietFactor}
+		r.requestedAt = now
 	}
 }
 
@@ -122,11 +124,11 @@ func (s *Store) Describe(key Key, now time.Time) (lines []string) {
 	if r == nil {
 		return nil
 	}
-	if recent := r.traffic.last(recentTime, now).sum(); recent.Total() > 0 {
-		lines = append(lines, recent.Lately())
+	if recent := r.traffic.last(recentTime, now).survey(now); recent.Total() > 0 {
+		lines = append(lines, recent.String())
 	}
 	if r.trial != nil {
-		if v := r.trial.judge(r.served, now); v.Text != "" {
+		if v := r.trial.judge(r.requestedAt, now); v.Text != "" {
 			lines = append(lines, fmt.Sprintf("the new template is %s: %s", v.Answer, v.Text))
 		}
 	}
@@ -191,30 +193,48 @@ func (s *Store) pruneLocked(now time.Time) {
 	}
 	s.prunedAt = now
 	maps.DeleteFunc(s.sources, func(_ source, r received) bool { return now.Sub(r.at) >= sourceLife })
-	maps.DeleteFunc(s.gateways, func(_ string, w window) bool { return len(w.last(recentTime, now)) == 0 })
-	maps.DeleteFunc(s.sets, func(_ Key, r *record) bool { return r.trial == nil && now.Sub(r.reportedAt) >= maxQuiet })
+	maps.DeleteFunc(s.gateways, func(_ string, w window) bool { return len(w.last(sourceLife, now)) == 0 })
+
+	// A silent set keeps its failures for its next batch, however late. Those that are no problem yet give way to sets with traffic.
+	full := len(s.sets) >= maxSets
+	maps.DeleteFunc(s.sets, func(_ Key, r *record) bool {
+		if r.trial != nil || now.Sub(r.reportedAt) < maxQuiet {
+			return false
+		}
+		recent := r.traffic.survey(now)
+		return recent.Bad() == 0 || (full && !recent.failing())
+	})
 }
 
 // add reports whether the verdict on the set's rollout has changed, apart from its Text.
 func (r *record) add(set *SetReport, now time.Time) bool {
 	r.reportedAt = now
-	var served int64
+	requested := false
 	for _, row := range set.Rows {
 		if row.Against == "" {
 			r.traffic.add(row.Counts, now)
 		}
 		if row.Against == "" && row.Template != "" {
-			served += row.Served
+			requested = requested || row.Counts != (Counts{})
 		}
 	}
-	r.served.add(served, now)
+	if requested {
+		r.noteRequest(now)
+	}
 	r.noteAvoided(set.Avoided, now)
 	if r.trial == nil {
 		return false
 	}
 	before := r.trial.verdict
 	r.trial.add(set.Rows, now)
-	r.trial.verdict = r.trial.judge(r.served, now)
+	r.trial.verdict = r.trial.judge(r.requestedAt, now)
 	before.Text = r.trial.verdict.Text
 	return r.trial.verdict != before
+}
+
+func (r *record) noteRequest(now time.Time) {
+	if t := r.trial; t != nil && r.requestedAt.After(t.began) {
+		t.longestPause = max(t.longestPause, now.Sub(r.requestedAt)-sliceTime)
+	}
+	r.requestedAt = now
 }

@@ -48,7 +48,7 @@ func counts(failed, total int) (c Counts) {
 
 func undrawn(updated, stable Counts) SetReport {
 	rows := []Row{{Template: "new", Counts: updated}, {Template: "old", Counts: stable}}
-	return SetReport{Rows: slices.DeleteFunc(rows, func(r Row) bool { return r.Total() == 0 })}
+	return SetReport{Rows: slices.DeleteFunc(rows, func(r Row) bool { return r.Counts == (Counts{}) })}
 }
 
 func drawn(updated, stable Counts) SetReport {
@@ -69,6 +69,7 @@ func TestVerdicts(t *testing.T) {
 	times := func(n int, r SetReport) reports { return slices.Repeat(reports{r}, n) }
 	one, oneOfStable := drawn(counts(1, 2), counts(0, 2)), drawn(counts(0, 2), counts(1, 2))
 	burst, calm := drawn(counts(500, 1000), counts(0, 1000)), drawn(counts(0, 9), counts(0, 9))
+	few, oldOnly, left := drawn(counts(0, 1), counts(0, 1)), drawn(Counts{}, counts(0, 99)), drawn(Counts{Abandoned: 9}, counts(0, 9))
 	slow, stuck := Row{Unanswered: longTime - 1}, Row{Unanswered: longTime}
 	stream := func(d time.Duration) SetReport { return SetReport{Rows: []Row{{Template: "new", Streaming: d}}} }
 	for name, c := range map[string]struct {
@@ -76,23 +77,36 @@ func TestVerdicts(t *testing.T) {
 		now, later Answer  // after ten minutes without requests
 	}{
 		"one failure":       {reports: times(1, one), now: AsGood, later: AsGood},
-		"two failures":      {reports: times(2, one), now: NotYetKnown, later: AsGood},
-		"nine failures":     {reports: times(9, one), now: NotYetKnown, later: AsGood},
+		"two failures":      {reports: times(2, one), now: NotYetKnown, later: NotYetKnown},
+		"nine failures":     {reports: times(9, one), now: NotYetKnown, later: NotYetKnown},
 		"ten failures":      {reports: times(10, one), now: Worse, later: Worse},
-		"13 against one":    {reports: append(times(1, oneOfStable), times(13, one)...), now: NotYetKnown, later: AsGood},
+		"13 against one":    {reports: append(times(1, oneOfStable), times(13, one)...), now: NotYetKnown, later: NotYetKnown},
 		"14 against one":    {reports: append(times(1, oneOfStable), times(14, one)...), now: Worse, later: Worse},
-		"two bursts":        {reports: times(2, burst), now: NotYetKnown, later: AsGood},
+		"two bursts":        {reports: times(2, burst), now: NotYetKnown, later: NotYetKnown},
 		"three bursts":      {reports: times(3, burst), now: Worse, later: Worse},
 		"a short pause":     {reports: slices.Concat(times(2, burst), times(7, calm), times(1, burst)), now: Worse, later: Worse},
-		"a long pause":      {reports: slices.Concat(times(2, burst), times(8, calm), times(2, burst)), now: NotYetKnown, later: AsGood},
+		"a long pause":      {reports: slices.Concat(times(2, burst), times(8, calm), times(2, burst)), now: NotYetKnown, later: NotYetKnown},
 		"among successes":   {reports: times(3, drawn(counts(4, 10000), counts(0, 10000))), now: Worse, later: Worse},
 		"a quarter more":    {reports: times(9, drawn(counts(125, 500), counts(100, 500))), now: AsGood, later: AsGood},
-		"beyond a quarter":  {reports: times(9, drawn(counts(126, 500), counts(100, 500))), now: NotYetKnown, later: AsGood},
+		"beyond a quarter":  {reports: times(9, drawn(counts(126, 500), counts(100, 500))), now: NotYetKnown, later: NotYetKnown},
 		"both fail all":     {reports: times(9, drawn(counts(50, 50), counts(50, 50))), now: NotYetKnown, later: NotYetKnown},
 		"the new is better": {reports: times(9, drawn(counts(0, 50), counts(50, 50))), now: AsGood, later: AsGood},
-		"nothing was drawn": {reports: times(9, undrawn(counts(50, 100), counts(0, 100))), now: NotYetKnown, later: AsGood},
+		"nothing was drawn": {reports: times(9, undrawn(counts(50, 100), counts(0, 100))), now: NotYetKnown, later: NotYetKnown},
 		"only the old":      {reports: times(1, undrawn(Counts{}, counts(0, 100))), now: NotYetKnown, later: NoEvidence},
 		"only a failure":    {reports: times(1, drawn(counts(1, 1), counts(0, 1))), now: NotYetKnown, later: NotYetKnown},
+
+		"successes follow":     {reports: append(times(2, burst), times(4, calm)...), now: NotYetKnown, later: AsGood},
+		"too few follow":       {reports: append(times(2, burst), times(3, calm)...), now: NotYetKnown, later: NotYetKnown},
+		"a minute of few":      {reports: append(times(2, burst), times(12, few)...), now: AsGood, later: AsGood},
+		"only the old serves":  {reports: slices.Concat(times(2, burst), times(20, oldOnly), times(1, burst)), now: Worse, later: Worse},
+		"it has ceased":        {reports: append(times(3, calm), times(2, undrawn(counts(1, 1), Counts{}))...), now: NotYetKnown, later: NotYetKnown},
+		"one is abandoned":     {reports: times(1, drawn(Counts{Abandoned: 1}, counts(0, 1))), now: NotYetKnown, later: NotYetKnown},
+		"all are abandoned":    {reports: times(3, left), now: Worse, later: Worse},
+		"abandoned at last":    {reports: append(times(3, calm), times(3, left)...), now: Worse, later: Worse},
+		"abandoned and served": {reports: times(9, drawn(Counts{Served: 1, Abandoned: 9}, counts(0, 9))), now: AsGood, later: AsGood},
+		"abandoned alike": {
+			reports: times(9, drawn(Counts{Abandoned: 9}, Counts{Served: 1, Abandoned: 9})), now: NotYetKnown, later: NotYetKnown,
+		},
 
 		"open for under a minute": {reports: times(12, open(slow, Row{})), now: NotYetKnown, later: AsGood},
 		"open for a minute":       {reports: times(13, open(slow, Row{})), now: AsGood, later: AsGood},
@@ -122,27 +136,48 @@ func TestABurstCountsOnceHoweverManyGatewaysReportIt(t *testing.T) {
 
 func TestHowLongTrafficIsExpected(t *testing.T) {
 	for name, c := range map[string]struct {
-		served   int
-		gap, end time.Duration
+		row     Row
+		awaited bool
 	}{
-		"dense":               {served: 40, gap: 5 * time.Second, end: 9 * time.Second},
-		"every ten seconds":   {served: 1, gap: 10 * time.Second, end: 48 * time.Second},
-		"bursts":              {served: 40, gap: 30 * time.Second, end: 208 * time.Second},
-		"just within a limit": {served: 1, gap: maxQuiet - time.Second, end: maxQuiet},
-		"too rare":            {served: 1, gap: maxQuiet, end: 48 * time.Second},
+		"served":          {row: Row{Template: "old", Counts: counts(0, 60)}, awaited: true},
+		"failed":          {row: Row{Template: "old", Counts: counts(60, 60)}, awaited: true},
+		"abandoned":       {row: Row{Template: "old", Counts: Counts{Abandoned: 1}}, awaited: true},
+		"reached no unit": {row: Row{Counts: counts(30, 60)}},
+		"an old stream":   {row: Row{Template: "old", Streaming: time.Hour}},
 	} {
 		f := newFixture()
 		f.Forget(setKey)
-		for range 3 {
-			f.now = f.now.Add(c.gap - 5*time.Second)
-			f.send(undrawn(Counts{}, counts(0, c.served)))
-		}
-		f.now = f.now.Add(c.end - time.Second)
+		f.send(SetReport{Rows: []Row{c.row}})
+		f.now = f.now.Add(maxQuiet - time.Second)
 		require.Empty(t, f.Troubles(f.now), "that also prunes the store")
-		require.True(t, f.verdict("1").Blameless, name)
+		require.Equal(t, c.awaited, f.verdict("1").Blameless, name)
 		f.now = f.now.Add(time.Second)
 		require.Equal(t, Verdict{}, f.verdict("1"), name)
 	}
+}
+
+func TestFailuresAddUpAcrossSilence(t *testing.T) {
+	for _, silence := range []time.Duration{35 * time.Second, 2 * time.Minute, time.Hour} {
+		f := newFixture()
+		for _, want := range []Answer{NotYetKnown, NotYetKnown, Worse} {
+			f.send(drawn(counts(10, 50), counts(0, 50)))
+			f.now = f.now.Add(silence)
+			require.Equal(t, want, f.verdict("1").Answer, silence)
+			require.False(t, f.verdict("1").Blameless)
+		}
+	}
+}
+
+func TestATemplateThatRecoversIsBlamelessBetweenBatches(t *testing.T) {
+	f := newFixture()
+	f.send(drawn(counts(5, 9), counts(0, 9)))
+	f.send(drawn(counts(0, 9), counts(0, 9)))
+	require.False(t, f.verdict("1").Blameless)
+	f.now = f.now.Add(2 * time.Minute)
+	require.True(t, f.verdict("1").Blameless)
+	f.now = f.now.Add(maxQuiet)
+	require.False(t, f.verdict("1").Blameless, "the traffic has ended")
+	require.Equal(t, NotYetKnown, f.verdict("1").Answer)
 }
 
 func TestATemplateThatGetsNoRequestsIsBlamelessOnlyByChance(t *testing.T) {
@@ -152,16 +187,24 @@ func TestATemplateThatGetsNoRequestsIsBlamelessOnlyByChance(t *testing.T) {
 	f.send(undrawn(Counts{}, counts(0, 1)))
 	require.False(t, f.verdict("1").Blameless)
 	require.True(t, f.verdict("1").Unserved)
+
+	// A usual pause must not begin the deadline again.
+	f.now = f.now.Add(time.Minute)
+	require.True(t, f.verdict("1").Blameless)
+	f.send(undrawn(Counts{}, counts(0, 1)))
+	f.now = f.now.Add(time.Minute)
+	require.False(t, f.verdict("1").Blameless)
 }
 
 func TestLateHarmIsNotDiluted(t *testing.T) {
 	f := newFixture()
 	f.send(drawn(counts(500, 100_000), counts(500, 100_000)))
+	f.send(drawn(counts(0, manyServed), Counts{}))
 	f.now = f.now.Add(time.Minute)
 	for range 3 {
 		f.send(drawn(counts(10, 11), counts(0, 30)))
 	}
-	const text = "530 of 100033 requests failed, against 500 of 100090"
+	const text = "530 of 100065 requests failed, against 500 of 100090"
 	require.Equal(t, Verdict{Answer: Worse, Text: text}, f.verdict("1"))
 	require.Equal(t, 3, f.wakeUps)
 	require.True(t, f.Troubles(f.now)[setKey].Stopped)
@@ -204,6 +247,70 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 	require.Empty(t, f.Troubles(f.now.Add(avoidedLife)))
 }
 
+// sendBatches sends reports that are over a minute apart.
+func (f *fixture) sendBatches(n int, c Counts) {
+	for range n {
+		f.now = f.now.Add(70 * time.Second)
+		f.send(undrawn(Counts{}, c))
+	}
+}
+
+func TestAnOutageIsAProblemAfterTwoBatches(t *testing.T) {
+	for want, batch := range map[string]Counts{
+		"60 of the last 60 requests failed":                              counts(30, 30),
+		"24 of the last 120 requests failed":                             counts(12, 60),
+		"60 of the last 60 requests failed (60 got no response in time)": {Abandoned: 30},
+	} {
+		for _, silence := range []time.Duration{35 * time.Second, 2 * time.Minute, 24 * time.Hour} {
+			f := newFixture()
+			f.Forget(setKey)
+			f.send(undrawn(Counts{}, counts(1, 100_000)))
+			for range 2 {
+				f.now = f.now.Add(silence)
+				require.Empty(t, f.Troubles(f.now), silence)
+				f.send(undrawn(Counts{}, batch))
+			}
+			require.True(t, f.Troubles(f.now)[setKey].Failing, silence)
+			later := f.Troubles(f.now.Add(time.Hour))[setKey]
+			require.True(t, later.Failing, silence)
+			require.Equal(t, want, later.Recent.String())
+		}
+	}
+}
+
+func TestWhatEndsTheProblemOfASilentSet(t *testing.T) {
+	for name, c := range map[string]struct {
+		act  func(*fixture)
+		ends bool
+	}{
+		"many successes":      {act: func(f *fixture) { f.sendBatches(1, counts(0, manyServed)) }, ends: true},
+		"fewer":               {act: func(f *fixture) { f.sendBatches(1, counts(0, manyServed-1)) }},
+		"twelve periods":      {act: func(f *fixture) { f.sendBatches(12, counts(0, 1)) }, ends: true},
+		"abandoned requests":  {act: func(f *fixture) { f.sendBatches(12, Counts{Abandoned: 99}) }},
+		"reports of none":     {act: func(f *fixture) { f.sendBatches(12, Counts{}) }},
+		"its units are gone":  {act: func(f *fixture) { f.Release(setKey) }, ends: true},
+		"the term has passed": {act: func(f *fixture) { f.OnChange("apps", nil) }, ends: true},
+	} {
+		f := newFixture()
+		f.Forget(setKey)
+		f.sendBatches(2, counts(30, 30))
+		c.act(f)
+		require.Equal(t, !c.ends, f.Troubles(f.now.Add(time.Hour))[setKey].Failing, name)
+		require.Equal(t, c.ends, len(f.sets) == 0, name)
+	}
+}
+
+func TestAbandonedRequestsAreNeitherServedNorAProblemBesideServedOnes(t *testing.T) {
+	f := newFixture()
+	f.Forget(setKey)
+	for range 5 {
+		f.send(undrawn(Counts{}, Counts{Abandoned: 9}))
+		f.send(undrawn(Counts{}, Counts{Served: 1}))
+		require.Empty(t, f.Troubles(f.now))
+	}
+	require.Equal(t, []string{"0 of 5 requests failed in the last minute, and clients abandoned 45 more"}, f.Describe(setKey, f.now))
+}
+
 func TestTheThresholdOfFailingSetsAndGateways(t *testing.T) {
 	for name, c := range map[string]struct {
 		reports []Counts
@@ -221,7 +328,8 @@ func TestTheThresholdOfFailingSetsAndGateways(t *testing.T) {
 		}
 		require.Equal(t, c.want, f.Troubles(f.now)[setKey].Failing, name)
 		require.Equal(t, c.want, f.FailingGateways(f.now)["edge"].Total() > 0, name)
-		require.Empty(t, f.FailingGateways(f.now.Add(recentTime)), name)
+		require.Equal(t, c.want, f.FailingGateways(f.now.Add(sourceLife / 2))["edge"].Total() > 0, name)
+		require.Empty(t, f.FailingGateways(f.now.Add(sourceLife)), name)
 	}
 }
 
@@ -242,12 +350,27 @@ func TestTheStoreIsBounded(t *testing.T) {
 	require.Len(t, f.sets[setKey].traffic, int(recentTime/sliceTime))
 }
 
+func TestSilentSetsWithFailuresGiveWayWhenTheStoreIsFull(t *testing.T) {
+	f := newFixture()
+	f.Forget(setKey)
+	f.sendBatches(2, counts(9, 9))
+	report := &Report{Source: "other", Sequence: 1}
+	for i := range maxSets {
+		report.Sets = append(report.Sets, SetReport{Name: fmt.Sprint(i), Rows: []Row{{Counts: counts(1, 1)}}})
+	}
+	f.Add("user", report, f.now)
+	require.Len(t, f.sets, maxSets)
+	require.True(t, f.Troubles(f.now.Add(maxQuiet))[setKey].Failing)
+	require.Len(t, f.sets, 1)
+}
+
 func TestInvalidReports(t *testing.T) {
 	for want, set := range map[string]SetReport{
 		"33 rows":      {Rows: make([]Row, MaxRows+1)},
 		"9 avoided":    {Avoided: make([]Avoided, MaxAvoided+1)},
 		"254 bytes":    {Avoided: []Avoided{{Unit: strings.Repeat("a", maxText+1)}}},
 		"out of range": {Rows: []Row{{Counts: Counts{Failed: -1}}}},
+		`template "a"`: {Rows: []Row{{Template: "a", Counts: Counts{Abandoned: -1}}}},
 	} {
 		require.ErrorContains(t, (&Report{Source: "gateway", Sequence: 1, Sets: []SetReport{set}}).Validate(), want)
 	}

@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -19,11 +20,11 @@ const (
 
 // Trouble describes the problems with the requests for a set.
 type Trouble struct {
-	// Failing means that too many of the Recent requests, which are those of the last minute, have failed or hung.
+	// Failing means that too many of the Recent requests have failed or hung.
 	Failing bool
-	Recent  Counts
+	Recent  Recent
 
-	// Stopped means that a rollout was stopped in that minute, because its template was worse.
+	// Stopped means that a rollout was stopped in the time of those requests, because its template was worse.
 	Stopped bool
 
 	// Avoided is sorted by unit.
@@ -45,45 +46,100 @@ func (s *Store) Troubles(now time.Time) map[Key]Trouble {
 	s.pruneLocked(now)
 	all := map[Key]Trouble{}
 	for key, r := range s.sets {
-		recent := r.traffic.last(recentTime, now)
+		recent := r.traffic.survey(now)
 		r.noteAvoided(nil, now)
-		t := Trouble{Failing: failing(recent), Stopped: now.Sub(r.worseAt) < recentTime}
+		t := Trouble{Failing: recent.failing(), Recent: recent, Stopped: now.Sub(r.worseAt) < max(recentTime, recent.age)}
 		for _, unit := range slices.Sorted(maps.Keys(r.avoided)) {
 			t.Avoided = append(t.Avoided, Avoided{Unit: unit, Reason: r.avoided[unit].reason})
 		}
 		if t.Failing || len(t.Avoided) > 0 {
-			t.Recent = recent.sum()
 			all[key] = t
 		}
 	}
 	return all
 }
 
-// FailingGateways returns the requests of the last minute, by user, of the gateways that fail too many of them themselves.
+// FailingGateways returns the recent requests, by user, of the gateways that fail too many of them themselves.
 func (s *Store) FailingGateways(now time.Time) map[string]Counts {
 	if s == nil {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.pruneLocked(now)
 	all := map[string]Counts{}
 	for user, own := range s.gateways {
-		if recent := own.last(recentTime, now); failing(recent) {
-			all[user] = recent.sum()
+		if recent := own.survey(now); recent.failing() {
+			all[user] = recent.Counts
 		}
 	}
 	return all
 }
 
-func failing(recent window) bool {
-	spread := 0
-	for _, s := range recent {
-		if s.Bad() > 0 {
-			spread++
-		}
+// Release lets the failures that a set has had so far expire by time alone. Call it when the units that they were about are gone.
+func (s *Store) Release(key Key) {
+	if s == nil {
+		return
 	}
-	sum := recent.sum()
-	return spread >= leastSlices && sum.Bad() >= leastBad && float64(sum.Bad()) >= failingShare*float64(sum.Total())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.sets[key]; r != nil {
+		r.traffic.release()
+	}
+}
+
+// Recent has the latest requests of a set or a gateway.
+type Recent struct {
+	Counts
+	age    time.Duration // of the oldest
+	spread int           // the number of periods with bad ones
+}
+
+// survey returns the requests of the last minute, and as many earlier ones as it takes to tell whether they are failing.
+func (w window) survey(now time.Time) (r Recent) {
+	var wasBad bool // the period after s
+	for _, s := range slices.Backward(w) {
+		age := now.Sub(s.began)
+		decided := r.failing() || r.serving() || s.released
+		if decided && age >= recentTime {
+			break
+		}
+
+		// Clients that all leave early have not changed their minds.
+		if r.Served+s.Served == 0 {
+			s.Counts = s.strict()
+		}
+		bad := s.Bad() > 0
+		if bad {
+			r.spread++
+		}
+		if bad && wasBad && age-r.age >= 2*sliceTime { // the silence between two bad periods counts as a third
+			r.spread++
+		}
+		r.Add(s.Counts)
+		r.age, wasBad = age, bad
+	}
+	return r
+}
+
+func (r Recent) exceedsShare() bool { return float64(r.Bad()) >= failingShare*float64(r.Total()) }
+
+func (r Recent) failing() bool {
+	return r.spread >= leastSlices && r.Bad() >= leastBad && r.exceedsShare()
+}
+
+func (r Recent) serving() bool { return r.Served >= manyServed && !r.exceedsShare() }
+
+func (r Recent) String() string {
+	format := "%d of %d requests failed in the last minute%s"
+	if r.age >= recentTime {
+		format = "%d of the last %d requests failed%s"
+	}
+	text := fmt.Sprintf(format, r.Bad(), r.Total(), r.hungSuffix())
+	if r.Abandoned > 0 {
+		text += fmt.Sprintf(", and clients abandoned %d more", r.Abandoned)
+	}
+	return text
 }
 
 func (r *record) noteAvoided(units []Avoided, now time.Time) {

@@ -23,8 +23,11 @@ import (
 // Release 896201d6 reads it, including the text "revision N: ", so it cannot change while that release is supported.
 type ruling struct{ worse, overruled, optedOut bool }
 
-// reasonUnserved is the reason of the condition TemplateAccepted while that is unknown. It tells the next leader that the set has traffic.
-const reasonUnserved = "NoRequestServed"
+// The reasons of the condition TemplateAccepted while that is unknown. They tell the next leader that the set has traffic.
+const (
+	reasonUnserved  = "NoRequestServed"
+	reasonUndecided = "RequestsUndecided"
+)
 
 // overruledPrefix precedes the evidence in the condition TemplateAccepted, if the template had been found to be worse.
 const overruledPrefix = "it was told to continue, although "
@@ -75,6 +78,8 @@ func (j judgment) storeVerdict() {
 		store(metav1.ConditionTrue, agentapi.Overruled, "it was told to continue")
 	case j.verdict != worse && j.requests.Unserved && !j.trusts(j.current.Hash):
 		store(metav1.ConditionUnknown, reasonUnserved, "it has yet to serve a request")
+	case j.verdict == awaitsRequests && j.requests.Answer == evidence.NotYetKnown:
+		store(metav1.ConditionUnknown, reasonUndecided, "its requests have yet to show that it is as good")
 	case j.verdict != worse:
 		j.resumes = j.resumes || stored == agentapi.Worse // the set has opted out since
 		meta.RemoveStatusCondition(&s.Conditions, agentapi.TemplateAccepted)
@@ -139,7 +144,7 @@ func (r *reconciler) observeRequests(set *set, members []*member, now time.Time)
 		s := recordRevision(set)
 		current, stable := latestOf(&s), baselineOf(&s, members)
 		if s.Progress != nil && current.Hash != stable.Hash && rulingOf(set, &s) == (ruling{}) {
-			if reason, _ := storedVerdict(&s); reason == reasonUnserved {
+			if reason, _ := storedVerdict(&s); reason == reasonUnserved || reason == reasonUndecided {
 				r.pool.Evidence.Resume(key, now)
 			}
 			id := fmt.Sprint(set.UID, "/", s.Revision)
@@ -148,6 +153,13 @@ func (r *reconciler) observeRequests(set *set, members []*member, now time.Time)
 	}
 	r.pool.Evidence.Forget(key)
 	return evidence.Verdict{}
+}
+
+// releaseFailures lets the problem of a set that has failed requests end without further ones, once the units that failed them are gone.
+func (r *reconciler) releaseFailures(set *set, next *status) {
+	if next.StableRevision != set.Status.StableRevision || next.DesiredReplicas == 0 {
+		r.pool.Evidence.Release(r.evidenceKey(controller.Key{Namespace: set.Namespace, Name: set.Name}))
+	}
 }
 
 func (r *reconciler) evidenceKey(key controller.Key) evidence.Key {
