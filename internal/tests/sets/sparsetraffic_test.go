@@ -51,6 +51,7 @@ func TestSilenceDoesNotExcuseATemplateThatHasCeasedToServe(t *testing.T) {
 				}
 				s.pause.Store(true)
 				f.Advance(10 * time.Second)
+				s.stop() // its gateway would not follow a restart
 				if restarts {
 					f.RestartControlPlane()
 				}
@@ -58,6 +59,7 @@ func TestSilenceDoesNotExcuseATemplateThatHasCeasedToServe(t *testing.T) {
 				f.undisturbed(stable...)
 
 				s.pause.Store(false)
+				s.startClients(usualGap)
 				s.awaitVerdict()
 				s.requireWorse()
 			})

@@ -35,6 +35,7 @@ type model struct {
 	rate                float64 // a second
 	replicas, stepTicks int
 	firstTick, lastTick int // of the traffic
+	period              int // the ticks from one batch to the next, which each take one; 0 for steady traffic
 	store               Store
 	gateways            []modelGateway
 }
@@ -86,6 +87,9 @@ func (m *model) run(behave conduct) (stopped bool, ticks int, relative float64) 
 }
 
 func (m *model) send(tick int, behave conduct) {
+	if m.period > 0 && (tick-m.firstTick)%m.period != 0 {
+		return
+	}
 	for at := m.ExpFloat64(); at < m.rate && tick <= m.lastTick; at += m.ExpFloat64() {
 		q := request{Rand: m.Rand, updated: tick >= 1 && m.IntN(2) == 0, client: m.IntN(10), tick: tick}
 		result, delay := behave(&q)
@@ -229,6 +233,46 @@ func TestRuleWithSparseTraffic(t *testing.T) {
 			}
 			require.Equal(t, c.stopped, stops, "%s, with a request every %v seconds", name, gap)
 		}
+	}
+}
+
+func TestRuleWithBatches(t *testing.T) {
+	leaveIf := func(leaves bool) (Result, int) {
+		if leaves {
+			return Abandoned, 0
+		}
+		return Served, 0
+	}
+	for name, c := range map[string]struct {
+		behave      conduct
+		least, most int // of the seeds are stopped
+	}{
+		"fails all":         {least: seeds, most: seeds, behave: func(q *request) (Result, int) { return failIf(q.updated) }},
+		"all are abandoned": {least: seeds, most: seeds, behave: func(q *request) (Result, int) { return leaveIf(q.updated) }},
+		"fails a fifth": {least: seeds * 8 / 10, most: seeds, behave: func(q *request) (Result, int) {
+			return failIf(q.updated && q.IntN(5) == 0)
+		}},
+
+		"good":              {behave: func(*request) (Result, int) { return Served, 0 }},
+		"cold start":        {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.updated && q.tick < 6) }},
+		"background errors": {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.IntN(50) == 0) }},
+		"provoked":          {most: seeds / 100, behave: func(q *request) (Result, int) { return failIf(q.client == 0) }},
+		"abandoned alike":   {most: seeds / 100, behave: func(q *request) (Result, int) { return leaveIf(q.IntN(2) == 0) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var stops []int
+			for seed := range uint64(seeds) {
+				m := newModel(seed, 20)
+				m.period = 35 + m.IntN(86)
+				m.firstTick = -1 - m.IntN(m.period)
+				if stopped, ticks, _ := m.run(c.behave); stopped {
+					stops = append(stops, ticks)
+				}
+			}
+			t.Logf("stopped: %d of %d, after seconds %v", len(stops), seeds, spread(stops))
+			require.GreaterOrEqual(t, len(stops), c.least)
+			require.LessOrEqual(t, len(stops), c.most)
+		})
 	}
 }
 
