@@ -294,7 +294,7 @@ func TestATemplateThatHangsGetsFewRequestsHoweverSoonClientsLeave(t *testing.T) 
 						return c.updated.Load()
 					}
 					shareOf(100)
-					require.LessOrEqual(t, shareOf(100), int32(6), "of 100: one in 25")
+					require.LessOrEqual(t, shareOf(200), int32(12), "of 200: one in 25, and trials")
 					c.requireAnswer(evidence.Worse)
 					key := evidence.Key{Kind: apps.Kind().String(), Namespace: "default", Name: "pool"}
 					require.Regexp(t, `, and clients abandoned \d+ more$`, c.store.Describe(key, time.Now())[0])
