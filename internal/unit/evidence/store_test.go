@@ -70,22 +70,25 @@ func TestVerdicts(t *testing.T) {
 	one, oneOfStable := drawn(counts(1, 2), counts(0, 2)), drawn(counts(0, 2), counts(1, 2))
 	burst, calm := drawn(counts(500, 1000), counts(0, 1000)), drawn(counts(0, 9), counts(0, 9))
 	few, oldOnly, left := drawn(counts(0, 1), counts(0, 1)), drawn(Counts{}, counts(0, 99)), drawn(Counts{Abandoned: 9}, counts(0, 9))
+	alone := undrawn(counts(1, 1), Counts{})
 	slow, stuck := Row{Unanswered: longTime - 1}, Row{Unanswered: longTime}
 	stream := func(d time.Duration) SetReport { return SetReport{Rows: []Row{{Template: "new", Streaming: d}}} }
 	for name, c := range map[string]struct {
 		reports    reports // five seconds apart
 		now, later Answer  // after ten minutes without requests
 	}{
-		"one failure":       {reports: times(1, one), now: AsGood, later: AsGood},
-		"two failures":      {reports: times(2, one), now: NotYetKnown, later: NotYetKnown},
-		"nine failures":     {reports: times(9, one), now: NotYetKnown, later: NotYetKnown},
-		"ten failures":      {reports: times(10, one), now: Worse, later: Worse},
-		"13 against one":    {reports: append(times(1, oneOfStable), times(13, one)...), now: NotYetKnown, later: NotYetKnown},
-		"14 against one":    {reports: append(times(1, oneOfStable), times(14, one)...), now: Worse, later: Worse},
-		"two bursts":        {reports: times(2, burst), now: NotYetKnown, later: NotYetKnown},
-		"three bursts":      {reports: times(3, burst), now: Worse, later: Worse},
-		"a short pause":     {reports: slices.Concat(times(2, burst), times(7, calm), times(1, burst)), now: Worse, later: Worse},
-		"a long pause":      {reports: slices.Concat(times(2, burst), times(8, calm), times(2, burst)), now: NotYetKnown, later: NotYetKnown},
+		"one failure":    {reports: times(1, one), now: AsGood, later: AsGood},
+		"two failures":   {reports: times(2, one), now: NotYetKnown, later: NotYetKnown},
+		"nine failures":  {reports: times(9, one), now: NotYetKnown, later: NotYetKnown},
+		"ten failures":   {reports: times(10, one), now: Worse, later: Worse},
+		"13 against one": {reports: append(times(1, oneOfStable), times(13, one)...), now: NotYetKnown, later: NotYetKnown},
+		"14 against one": {reports: append(times(1, oneOfStable), times(14, one)...), now: Worse, later: Worse},
+		"two bursts":     {reports: times(2, burst), now: NotYetKnown, later: NotYetKnown},
+		"three bursts":   {reports: times(3, burst), now: Worse, later: Worse},
+		"a short pause":  {reports: slices.Concat(times(2, burst), times(7, calm), times(1, burst)), now: Worse, later: Worse},
+		"a long pause": {
+			reports: slices.Concat(times(2, burst), times(8, calm), times(2, burst)), now: NotYetKnown, later: NotYetKnown,
+		},
 		"among successes":   {reports: times(3, drawn(counts(4, 10000), counts(0, 10000))), now: Worse, later: Worse},
 		"a quarter more":    {reports: times(9, drawn(counts(125, 500), counts(100, 500))), now: AsGood, later: AsGood},
 		"beyond a quarter":  {reports: times(9, drawn(counts(126, 500), counts(100, 500))), now: NotYetKnown, later: NotYetKnown},
@@ -99,7 +102,7 @@ func TestVerdicts(t *testing.T) {
 		"too few follow":       {reports: append(times(2, burst), times(3, calm)...), now: NotYetKnown, later: NotYetKnown},
 		"a minute of few":      {reports: append(times(2, burst), times(12, few)...), now: AsGood, later: AsGood},
 		"only the old serves":  {reports: slices.Concat(times(2, burst), times(20, oldOnly), times(1, burst)), now: Worse, later: Worse},
-		"it has ceased":        {reports: append(times(3, calm), times(2, undrawn(counts(1, 1), Counts{}))...), now: NotYetKnown, later: NotYetKnown},
+		"it has ceased":        {reports: append(times(3, calm), times(2, alone)...), now: NotYetKnown, later: NotYetKnown},
 		"one is abandoned":     {reports: times(1, drawn(Counts{Abandoned: 1}, counts(0, 1))), now: NotYetKnown, later: NotYetKnown},
 		"all are abandoned":    {reports: times(3, left), now: Worse, later: Worse},
 		"abandoned at last":    {reports: append(times(3, calm), times(3, left)...), now: Worse, later: Worse},
