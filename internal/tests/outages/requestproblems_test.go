@@ -144,7 +144,7 @@ func TestAnOutageOfBatchesIsAProblemUntilSomethingEndsIt(t *testing.T) {
 	}{
 		"successes":              {},
 		"successes after a hang": {hangs: true},
-		"a rollout":              {change: func(spec *setSpec) { spec.Template.Spec.Ports[0].Name = "web" }},
+		"a rollout":              {change: func(spec *setSpec) { spec.Template.Spec.Ports = []agent.Port{{Name: "http"}, {Name: "b"}} }},
 		"no replicas":            {change: func(spec *setSpec) { spec.Replicas = new(int32(0)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
