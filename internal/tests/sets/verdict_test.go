@@ -137,6 +137,17 @@ func (s *site) requireWorse() {
 	require.Equal(s.t, "ProgressDeadlineExceeded", meta.FindStatusCondition(now.Status.Conditions, "Progressing").Reason)
 }
 
+func TestTheOnlyUnitIsNamedForFailingItsRequests(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		s := newSite(f, setSpec{MaxSurge: amount("0"), MaxUnavailable: amount("1")}, agent.Needs{})
+		f.roll("500")
+		f.Advance(30 * time.Second)
+		require.Positive(t, s.failed.Load())
+		const want = `this template has failed all of its requests: see "explain" and "logs", and then run "rollout undo fleet/web -n default"`
+		require.Contains(t, message(f.set(), "Progressing"), want)
+	})
+}
+
 func TestAWorseTemplateGivesWayToTheStableOne(t *testing.T) {
 	testenv.Long(t)
 	all := kindsOfSets()

@@ -32,6 +32,9 @@ type Verdict struct {
 	// stable unit to compare with.
 	Unserved bool
 
+	// Failing means that it is Unserved although it has had requests.
+	Failing bool
+
 	// Blameless means that the Answer is NotYetKnown only for lack of requests.
 	Blameless bool
 
@@ -82,7 +85,7 @@ func (t *trial) judge(requestedAt, now time.Time) Verdict {
 	v := Verdict{Answer: NotYetKnown, Text: all.String(), Recheck: time.Second}
 	switch {
 	case !u.hasServed && failed: // a pause in the traffic is no excuse
-		v.Unserved, v.Recheck = true, 0
+		v.Unserved, v.Failing, v.Recheck = true, true, 0
 	case !u.hasServed && (open || hasTraffic):
 		v.Unserved, v.Text = true, "the set has traffic, and this template has yet to serve a request"
 		v.Blameless = !open && (s.all.Served < manyServed || falters)

@@ -194,6 +194,8 @@ func (r *report) describeRequests() string {
 	case r.verdict != awaitsRequests || r.untried: // until a unit is available, overruling would change nothing
 	case r.late && r.requests.Text != "":
 		return fmt.Sprintf("%s: to proceed without that evidence, run %s", r.requests.Text, r.overrule())
+	case r.requests.Failing:
+		return `this template has failed all of its requests: see "explain" and "logs", and then ` + r.adviseUndo()
 	case r.retainsUnits():
 		return `the old units stay until requests show that this template is as good: see "explain" before you run ` + r.overrule()
 	case r.requests.Unserved:
