@@ -94,6 +94,9 @@ func newCache(s *Server, k *kind.Kind) *cache {
 // reset replaces everything by what the store holds at a revision. Watches of the old log end as expired.
 func (c *cache) reset(entries []*entry, revision int64) error {
 	cfg := watch.Config[change]{Start: revision, MaxBytes: cmp.Or(c.server.cfg.HistoryBytes, historyBytes), MaxAge: historyAge}
+	if c.server.feed.pull != nil { // A passive server has no timers.
+		cfg.MaxAge = 0
+	}
 	sorted := c.newIndex()
 	if sorted != nil {
 		cfg.Index = c.terms

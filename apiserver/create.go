@@ -82,6 +82,10 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	if err := c.admitObject(ctx, obj, nil); err != nil {
 		return nil, err
 	}
+	var sent kind.Instance
+	if c.server.exceptions != nil {
+		sent = kind.Shallow(obj)
+	}
 	withStatus := c.defaultNew(ctx, obj)
 	if c.kind.Terminating {
 		return nil, apierrors.NewForbidden(c.kind.GroupResource(), obj.GetName(), errors.New("create not allowed while custom resource definition is terminating"))
@@ -92,6 +96,7 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	}
 	obj = r.Object
 	defaulted := c.prepareNew(r, obj)
+	c.amend(obj, sent, nil)
 	return obj, c.validateNew(ctx, r, obj, defaulted)
 }
 
@@ -180,7 +185,7 @@ func (c *call) validateNew(ctx context.Context, r *admission.Request, obj kind.I
 		if c.kind.Validate != nil {
 			errs = merge(errs, c.kind.Validate(obj, nil))
 		}
-		if len(errs) > 0 {
+		if errs = c.unexcused(errs, obj, nil); len(errs) > 0 {
 			return refusal(r, invalid(c.kind, obj.GetName(), errs))
 		}
 	}

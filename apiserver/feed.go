@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -23,6 +24,7 @@ type feed struct {
 	over    context.Context     // has ended: what it is given to waits for nobody
 
 	retained retained
+	pull     func() error // brings the caches up to date; nil unless the server is passive
 
 	mu       sync.Mutex
 	moved    chan struct{}       // closed when the position moves; nil while nobody waits
@@ -37,11 +39,13 @@ type written struct {
 	size  int64      // see cache.charge
 	cost  int64      // see entry.cost
 	once  sync.Once
+
+	version string // its resourceVersion; empty means the revision
 }
 
 // finish gives the object its version. The writer and the feed both call it, before anybody else sees the object.
 func (w *written) finish(revision int64) {
-	w.once.Do(func() { w.obj.SetResourceVersion(client.FormatRevision(revision)) })
+	w.once.Do(func() { w.obj.SetResourceVersion(cmp.Or(w.version, client.FormatRevision(revision))) })
 }
 
 func newFeed(s *Server, kinds *kind.Set) (*feed, error) {
@@ -64,15 +68,28 @@ func newFeed(s *Server, kinds *kind.Set) (*feed, error) {
 
 // run fills the caches and follows the store until something ends it.
 func (f *feed) run(ctx context.Context) error {
-	revision, err := f.load(ctx)
-	if err != nil {
-		return err
-	}
-	w, err := f.server.store.Watch(ctx, store.WatchRequest{Key: []byte{0}, End: []byte{0}, Revision: revision + 1})
+	w, err := f.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = w.Close() }()
+	for {
+		if err := f.step(ctx, w); err != nil {
+			return err
+		}
+	}
+}
+
+// open fills the caches and makes the server ready. The watcher has all later changes.
+func (f *feed) open(ctx context.Context) (*store.Watcher, error) {
+	revision, err := f.load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	w, err := f.server.store.Watch(ctx, store.WatchRequest{Key: []byte{0}, End: []byte{0}, Revision: revision + 1})
+	if err != nil {
+		return nil, err
+	}
 	f.advance(revision)
 	select {
 	case <-f.server.ready:
@@ -80,17 +97,21 @@ func (f *feed) run(ctx context.Context) error {
 		f.server.serving.Store(true)
 		close(f.server.ready)
 	}
-	for {
-		batch, err := w.Next(ctx)
-		if err != nil {
-			return err
-		}
-		if err := f.dispatch(ctx, batch.Events); err != nil {
-			return err
-		}
-		f.server.warnOfQuota()
-		f.advance(batch.Revision)
+	return w, nil
+}
+
+// step waits for changes and applies them to the caches.
+func (f *feed) step(ctx context.Context, w *store.Watcher) error {
+	batch, err := w.Next(ctx)
+	if err != nil {
+		return err
 	}
+	if err := f.dispatch(ctx, batch.Events); err != nil {
+		return err
+	}
+	f.server.warnOfQuota()
+	f.advance(batch.Revision)
+	return nil
 }
 
 // load reads everything at one revision.
@@ -280,6 +301,11 @@ func (f *feed) advance(revision int64) {
 
 // wait returns when the caches have everything up to revision.
 func (f *feed) wait(ctx context.Context, revision int64) error {
+	if f.pull != nil {
+		if err := f.pull(); err != nil {
+			return err
+		}
+	}
 	for {
 		if f.at.Load() >= revision {
 			return nil

@@ -152,6 +152,7 @@ type Server struct {
 	log        *zap.Logger
 	tracer     oteltrace.Tracer // may be nil
 	admission  admission.Chain
+	exceptions exceptions       // nil unless the server is passive
 	authorizer authz.Authorizer // nil: everything is allowed
 	tokens     *serviceaccount.Tokens
 	feed       *feed
@@ -221,6 +222,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	private.Of(s).RoutesExpired = s.routesExpired
 	private.Of(s).CheckVersions = s.checkVersions
 	private.Of(s).CatchUp = func(ctx context.Context) (int64, error) { return s.feed.current(ctx) }
+	private.Of(s).StartPassive = s.startPassive
 	s.warnUnhandled(kinds)
 	if s.feed, err = newFeed(s, kinds); err != nil {
 		return nil, fmt.Errorf("apiserver: Config.Kinds: %w", err)

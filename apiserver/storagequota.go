@@ -59,6 +59,9 @@ type privateServer = private.Fields[struct {
 	// CatchUp waits until the caches have everything that the cluster has stored.
 	CatchUp func(context.Context) (revision int64, _ error)
 
+	// StartPassive is called in place of Run, by package controller/fake.
+	StartPassive func(exceptions) (passive, error)
+
 	// CachedDials gives the handlers of dials a cached object, even without a quorum. Set it before Run.
 	CachedDials bool
 

@@ -114,6 +114,9 @@ func (c *call) modify(ctx context.Context, propose proposal) (*client.Response, 
 
 // changed takes a changed object through the pipeline, up to the store. It may answer another object than obj.
 func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instance, error) {
+	if e := c.server.exceptions; e != nil {
+		old = e.Old(c.kind, obj, old)
+	}
 	if uid := obj.GetUID(); uid != "" && uid != old.GetUID() && c.req.Verb != client.Patch { // there it is a change of an immutable field
 		return nil, conflict(c.kind, c.req.Name, textOtherUID, c.cache.key(c.req.Namespace, c.req.Name), uid, old.GetUID())
 	}
@@ -209,6 +212,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if (whole || partial) && c.kind.CountsGeneration() && !c.sameGeneration(obj, old) {
 		obj.SetGeneration(old.GetGeneration() + 1)
 	}
+	c.amend(obj, sent, old)
 	c.trace.tell(client.Step{Stage: stagePrepare}, obj)
 	errs := checkMeta(obj, old)
 	if prefix := obj.GetGenerateName(); prefix != old.GetGenerateName() && prefix != "" {
@@ -229,7 +233,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if s.ratcheted != nil {
 		c.warnings = append(c.warnings, s.ratcheted(obj, old, errs)...)
 	}
-	if len(errs) > 0 {
+	if errs = c.unexcused(errs, obj, old); len(errs) > 0 {
 		return nil, refusal(r, invalid(c.kind, c.req.Name, errs))
 	}
 	if sentStatus && !c.finished(obj, old) { // as on the next read

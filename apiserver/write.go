@@ -9,7 +9,6 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
@@ -67,7 +66,7 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 		}
 		switch {
 		case old != nil:
-			obj.SetResourceVersion(client.FormatRevision(old.rev))
+			obj.SetResourceVersion(old.obj.GetResourceVersion())
 		case c.cache.get(key) != nil, c.cache.unreadAt(key) != nil:
 			return nil, errExists
 		}
@@ -95,7 +94,7 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	txn := c.transaction(key, old, stored)
 	txn.Then = append(txn.Then, store.Op{Put: &store.PutRequest{Key: []byte(key), Value: value, Lease: lease}})
 	txn.UseReserve = c.usesReserve(old, obj, growth)
-	w := &written{obj: stored, value: value, kind: c.cache.kind, size: charge, cost: c.cost}
+	w := &written{obj: stored, value: value, kind: c.cache.kind, size: charge, cost: c.cost, version: c.nextVersion(old)}
 	if c.hold == nil { // otherwise raw is not the encoding of stored, and the feed decodes it as on every other member
 		c.server.sharing.share(stored, raw, false)
 		c.server.feed.expect(key, w)
@@ -107,7 +106,7 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	}
 	w.finish(revision)
 	if obj != stored {
-		obj.SetResourceVersion(client.FormatRevision(revision))
+		obj.SetResourceVersion(stored.GetResourceVersion())
 	}
 	return c.readBack(ctx, obj, stored)
 }

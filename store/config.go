@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Config says how a store runs. The zero Config is a store in memory.
@@ -114,7 +116,14 @@ type Config struct {
 
 	free    func(dir string) (int64, error) // stands for filesystem.Free
 	release uint64                          // the newest version of the formats that it knows; 0 means this release's
+
+	privateConfig
 }
+
+type privateConfig = private.Fields[struct {
+	// Passive opens a store in memory without goroutines, which needs no Close. It never compacts, and its leases never expire.
+	Passive bool
+}]
 
 // DefaultDiskTimeout is what a Config.DiskTimeout of zero means.
 const DefaultDiskTimeout = 15 * time.Second

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/host/memlimit"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/store/internal/turns"
 )
 
@@ -94,12 +95,14 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s.space.look(s)
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var loops sync.WaitGroup
-	loops.Go(func() { s.leaseKeeper.run(background, s) })
-	loops.Go(func() {
-		(&retention{age: cfg.Retention, revisions: cfg.RetainRevisions, bytes: limits.history}).run(background, s)
-	})
-	loops.Go(func() { s.space.run(background, s) })
-	loops.Go(func() { (&logBound{bytes: cfg.SnapshotBytes}).run(background, s) })
+	if !private.Of(&cfg).Passive {
+		loops.Go(func() { s.leaseKeeper.run(background, s) })
+		loops.Go(func() {
+			(&retention{age: cfg.Retention, revisions: cfg.RetainRevisions, bytes: limits.history}).run(background, s)
+		})
+		loops.Go(func() { s.space.run(background, s) })
+		loops.Go(func() { (&logBound{bytes: cfg.SnapshotBytes}).run(background, s) })
+	}
 	s.close = closeOnce(func() error {
 		cancel()
 		s.unregister()

@@ -122,6 +122,7 @@ func New(cfg Config) (*Handler, error) {
 	}
 	h := &Handler{cfg: cfg, log: cfg.Logger, reviews: reviews(), tracer: tracing.Tracer(cfg.TracerProvider, "apiserver/wire")}
 	h.drainer.all, h.drainer.drain = context.WithCancel(context.Background())
+	h.drainer.all.Done() // This creates the channel, which would otherwise belong to the synctest bubble of the first request.
 	if h.log == nil {
 		h.log = zap.NewNop()
 	}

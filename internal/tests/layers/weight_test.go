@@ -16,7 +16,7 @@ func TestNumberOfImportedPackages(t *testing.T) {
 	for pkg, limit := range map[string]int{
 		"examples/jobs": 540, // the README's program
 		"agent":         245,
-		"store":         94,
+		"store":         95,
 		"reconcile":     56,
 	} {
 		// For a main package, go list would ask git, which rejects a checkout that belongs to another user.
