@@ -115,6 +115,9 @@ func checkTheirs(t *testing.T, imp imported) {
 			t.Errorf("%q imports %q: it belongs in a nested module (bench, compat), never in the library's go.mod", imp.pkg, imp.path)
 		}
 	}
+	if usesRuntime := under(imp.path, "sigs.k8s.io/controller-runtime") || imp.path == module+"/controller/fake"; usesRuntime {
+		require.Equal(t, "controller/fake", imp.pkg, "it imports %q: no other package may compile controller-runtime", imp.path)
+	}
 	if imp.test {
 		return
 	}

@@ -395,6 +395,7 @@ var rules = []rule{
 	{"controller/volumedriver", []string{
 		"apiserver/kind", "apiserver/client", "controller", "internal/kubernetes/csivolume", "internal/kubernetes/persistent",
 	}, "it speaks to drivers of volumes, and no other controller links them"},
+	{"controller/fake", []string{"apiserver/...", "store", "internal/cluster/admissionchain"}, "an API server without controllers"},
 	{"controller/controllertest/assets", []string{
 		"internal/kubernetes/podresources",
 		"internal/kubernetes", "internal/kubernetes/policyquirk", "", "apiserver/...", "controller/...", "store", "store/etcdapi",
@@ -481,7 +482,7 @@ var rules = []rule{
 }
 
 // nowhere lists modules that must not be imported at all: Keelson replaces them.
-var nowhere = []string{"k8s.io/apiserver", "k8s.io/kubernetes", "k8s.io/kubectl", "sigs.k8s.io/controller-runtime", "go.etcd.io/etcd/client", "go.etcd.io/etcd/server"}
+var nowhere = []string{"k8s.io/apiserver", "k8s.io/kubernetes", "k8s.io/kubectl", "go.etcd.io/etcd/client", "go.etcd.io/etcd/server"}
 
 // leaves lists heavy modules and the only packages that may import them.
 var leaves = map[string][]string{
@@ -490,7 +491,7 @@ var leaves = map[string][]string{
 	"go.etcd.io/etcd/api":                    {"store/etcdapi", "controller/controllertest/assets"},
 	"google.golang.org/grpc":                 {"store/etcdapi", "runtime", "kubelet", "controller/volumedriver", "internal/kubernetes/csivolume", "controller/controllertest/assets", "container"},
 	"github.com/container-storage-interface": {"kubelet", "controller/volumedriver", "internal/kubernetes/csivolume"},
-	"k8s.io/client-go":                       {"controller/controllertest/managertest", "apiserver/client/restconfig"},
+	"k8s.io/client-go":                       {"controller/controllertest/managertest", "apiserver/client/restconfig", "controller/fake"},
 	"k8s.io/cri-api":                         {"runtime", "kubelet", "", "container", "internal/image", "internal/unit/confinement"},
 	"k8s.io/streaming":                       {"kubelet/streaming"},
 	"github.com/moby/spdystream":             {"internal/conn/spdyclient"},
