@@ -12,6 +12,7 @@
 //   - kubernetes: kube-apiserver's own tests of its storage layer and watch cache, against the store.
 //   - clientgo: client-go's clients, informers, leader election and streams.
 //   - controllerruntime: controller-runtime's managers, webhooks and envtest.
+//   - fakeclient: the replacement for controller-runtime's fake client, against that fake and against the real client.
 //   - envtestsuite: envtest suites, with Ginkgo and without, in virtual time.
 //   - kubectl: scripts of kubectl commands, each with its expected output.
 //   - languages: the official Python and JavaScript clients. Start it with its script run.

@@ -10,6 +10,9 @@
 // (oracle/intended.go) nor recorded as open, and with 1 or 2 if the run fails. go run turns all of them into 1, so a script
 // must use go build.
 //
+// With -fake, the server of a strict client of package controller/fake takes Keelson's place. fake.go lists what that lacks on purpose.
+// This package's test checks the same server against the responses that the oracle has recorded.
+//
 // # Sequences
 //
 // A seed determines one sequence of one family. The families for built-in kinds take the resources, subresources and

@@ -25,7 +25,7 @@ type options struct {
 	workers, shrink          int
 	duration                 time.Duration
 	replay, record, open     bool
-	coverage                 bool
+	coverage, fake           bool
 }
 
 func main() {
@@ -33,6 +33,7 @@ func main() {
 	flag.StringVar(&o.reference, "kube-apiserver", "", "the reference kube-apiserver binary")
 	flag.StringVar(&o.etcd, "etcd", "", "the etcd binary for the reference")
 	flag.StringVar(&o.keelson, "keelson", "", "Keelson's kube-apiserver binary (default: build it)")
+	flag.BoolVar(&o.fake, "fake", false, "compare the server of a strict fake client, in place of Keelson's binary")
 	flag.StringVar(&o.testdata, "testdata", "oracle/testdata", "the oracle's testdata directory")
 	flag.StringVar(&o.findings, "findings", "", "the file that collects shrunk differences")
 	flag.StringVar(&o.cases, "cases", "", "send the steps of the cases in this file, instead of generated sequences")
@@ -81,6 +82,8 @@ func run(ctx context.Context, o options) (differences int, err error) {
 		return 0, errors.New("-kube-apiserver and -etcd are required without -replay")
 	case lacksPrerequisite:
 		return 0, errors.New("-open requires -record, which requires -replay")
+	case o.fake && (o.replay || o.keelson != ""):
+		return 0, errors.New("-fake excludes -replay and -keelson")
 	case o.workers < 1 || o.restart < 1:
 		return 0, errors.New("-workers and -restart must be positive")
 	}
@@ -89,7 +92,7 @@ func run(ctx context.Context, o options) (differences int, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, files.RemoveAll(dir)) }()
-	if o.keelson == "" {
+	if o.keelson == "" && !o.fake {
 		if o.keelson, err = oracle.BuildKeelson(ctx, "..", dir); err != nil {
 			return 0, err
 		}

@@ -19,9 +19,18 @@ import (
 
 // pair is the two servers under comparison.
 type pair struct {
-	etcd, reference, keelson *oracle.Process
-	release                  string // of the reference, such as 1.37
-	runs                     atomic.Uint32
+	etcd, reference *oracle.Process
+	keelson         server
+	subject         oracle.Server // reaches keelson
+	release         string        // of the reference, such as 1.37
+	runs            atomic.Uint32
+}
+
+// server is an [oracle.Process] or a fakeServer.
+type server interface {
+	Exited() bool
+	Log() string
+	Close() (cpu time.Duration)
 }
 
 func startPair(ctx context.Context, o options, parent string) (*pair, error) {
@@ -42,7 +51,7 @@ func startPair(ctx context.Context, o options, parent string) (*pair, error) {
 		return nil, err
 	}
 	if p.release, err = releaseOf(ctx, p.reference.Server); err == nil {
-		p.keelson, err = startAPIServer(ctx, o.keelson, parent, p.etcd.Base)
+		err = p.startKeelson(ctx, o, parent)
 	}
 	if err != nil {
 		p.reference.Close()
@@ -50,6 +59,21 @@ func startPair(ctx context.Context, o options, parent string) (*pair, error) {
 		return nil, err
 	}
 	return p, nil
+}
+
+func (p *pair) startKeelson(ctx context.Context, o options, parent string) error {
+	if o.fake {
+		s, err := startFake(ctx)
+		if err == nil {
+			p.keelson, p.subject = s, s.Server
+		}
+		return err
+	}
+	process, err := startAPIServer(ctx, o.keelson, parent, p.etcd.Base)
+	if err == nil {
+		p.keelson, p.subject = process, process.Server
+	}
+	return err
 }
 
 // stepFinding is a difference and the index of the step that showed it.
@@ -65,11 +89,11 @@ func (p *pair) compare(ctx context.Context, s oracle.Sequence) ([]oracle.Answer,
 	var want, got []oracle.Answer
 	var both errgroup.Group
 	both.Go(func() (err error) { want, err = s.Run(ctx, p.reference.Server, id); return err })
-	both.Go(func() (err error) { got, err = s.Run(ctx, p.keelson.Server, id); return err })
+	both.Go(func() (err error) { got, err = s.Run(ctx, p.subject, id); return err })
 	if err := both.Wait(); err != nil {
 		return nil, nil, err
 	}
-	for name, process := range map[string]*oracle.Process{"etcd": p.etcd, "kube-apiserver": p.reference, "Keelson": p.keelson} {
+	for name, process := range map[string]server{"etcd": p.etcd, "kube-apiserver": p.reference, "Keelson": p.keelson} {
 		if process.Exited() {
 			return nil, nil, fmt.Errorf("%s exited:\n%s", name, process.Log())
 		}
@@ -80,6 +104,9 @@ func (p *pair) compare(ctx context.Context, s oracle.Sequence) ([]oracle.Answer,
 		for _, f := range found {
 			if f.Reason == "" {
 				f.Reason = laterChange(p.release, symptomOf(s[i], f.Signature))
+			}
+			if _, isFake := p.keelson.(*fakeServer); isFake && f.Reason == "" {
+				f.Reason = fakeLimit(symptomOf(s[i], f.Signature))
 			}
 			out = append(out, stepFinding{f, i})
 		}

@@ -14,9 +14,12 @@ import (
 // olderRelease is the release of the reference that laterChanges apply to.
 const olderRelease = "1.34"
 
+// excuse is the reason for some differences. The patterns match the whole resource and the start of the signature.
+type excuse struct{ reason, resource, signature string }
+
 // laterChanges lists the changes in Kubernetes since olderRelease. Each names the fields or messages that changed, so that any other
-// difference in the same response is still reported. The patterns match the whole resource and the start of the signature.
-var laterChanges = []struct{ change, resource, signature string }{
+// difference in the same response is still reported.
+var laterChanges = []excuse{
 	{"Errors in owner references have an index, and a missing field is Required.", ".*",
 		`cause (extra|missing): (ownerReferences\.\w+: .*(must not be empty|must be <group>)|metadata\.ownerReferences: .*is disallowed)`},
 	{"Lengths are reported in bytes.", ".*", `cause text: \S+ Invalid value: (\w+ part )?must be no more than _ characters$`},
@@ -51,13 +54,17 @@ var laterChanges = []struct{ change, resource, signature string }{
 
 // laterChange returns the reason for a symptom that only the release of the reference causes, or "".
 func laterChange(release string, s symptom) string {
-	if release != olderRelease {
-		return ""
+	if change := reasonFor(laterChanges, s); change != "" && release == olderRelease {
+		return fmt.Sprintf("Changed after %s: %s", olderRelease, change)
 	}
-	for _, c := range laterChanges {
-		if regexp.MustCompile("^(?:"+c.resource+")$").MatchString(s.resource) &&
-			regexp.MustCompile("^(?:"+c.signature+")").MatchString(s.signature) {
-			return fmt.Sprintf("Changed after %s: %s", olderRelease, c.change)
+	return ""
+}
+
+func reasonFor(excuses []excuse, s symptom) string {
+	for _, e := range excuses {
+		if regexp.MustCompile("^(?:"+e.resource+")$").MatchString(s.resource) &&
+			regexp.MustCompile("^(?:"+e.signature+")").MatchString(s.signature) {
+			return e.reason
 		}
 	}
 	return ""

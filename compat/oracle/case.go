@@ -31,7 +31,7 @@ func (c Case) Check(ctx context.Context, server Server, id uint32) (unintended, 
 	}
 	found, _ := Diff(c.Steps[:c.Step+1], c.Want, got[c.Step])
 	for _, f := range found {
-		f.inconclusive = f.field == ".unchanged" && spansSeconds(got[c.Step].json, time.Now())
+		f.Inconclusive = f.field == ".unchanged" && spansSeconds(got[c.Step].json, time.Now())
 		if f.Reason == "" {
 			unintended = append(unintended, f)
 		} else {

@@ -65,7 +65,7 @@ func TestCases(t *testing.T) {
 				}
 				found, err := check()
 				// A recording shows writes within one second. A replay that took longer proves nothing about unchanged objects.
-				for replays := 1; replays < 10 && len(found) == 1 && found[0].inconclusive; replays++ {
+				for replays := 1; replays < 10 && len(found) == 1 && found[0].Inconclusive; replays++ {
 					found, err = check()
 				}
 				switch {

@@ -20,7 +20,7 @@ type Finding struct {
 
 	field string // the path of the field that differs or that a cause names; empty if there is no single one
 
-	inconclusive bool // the clock may have caused it; see spansSeconds
+	Inconclusive bool // the clock may have caused it; see spansSeconds
 }
 
 // Diff compares Keelson's answer to the last of the steps with kube-apiserver's. Diverged reports that the servers may now store different objects,
