@@ -122,7 +122,7 @@ func identityControllers(c *Cluster) []cluster.Controller {
 		newController("rootca", "configmaps pods", "", withCA(c.addRootCA)),
 		newController("clusterinfo", "configmaps secrets", "", withCA(clusterinfo.New)),
 		newController("trustbundle", "clustertrustbundles.certificates.k8s.io", "", withCA(func(m *controller.Manager) error {
-			return trustbundle.Follow(m, coreOf(c).Credentials.Bundle)
+			return trustbundle.Follow(m, coreOf(c).Credentials.Bundle, coreOf(c).Credentials.Changed)
 		})),
 	}
 }

@@ -89,7 +89,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 		Begin: c.begin, Reconcile: c.reconcile, Exists: c.exists, Display: display, Merge: mergeCauses,
 		Retried: Causes{{Reason: Retried}}, Requeued: Causes{{Reason: Requeued}}, Resynced: Causes{{Reason: Resynced}},
 		Expected: apierrors.IsConflict, // another writer was first
-		Announce: c.report, QuietDelays: isBuiltinReconciler(r),
+		Announce: c.report, QuietDelays: isBuiltinReconciler(r), Troubled: m.noteTrouble,
 	})
 	if err := m.reserve(c); err != nil {
 		return nil, fmt.Errorf("controller %q: %w", name, err)

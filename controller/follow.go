@@ -52,6 +52,8 @@ type informer struct {
 	optional        atomic.Bool // its manager was asked for it only in Optionally
 	served          atomic.Bool // a stream has been open
 
+	manager atomic.Pointer[Manager] // the latest that lists its troubles; nil if there is none
+
 	mu        sync.Mutex
 	newcomers []func(old, new kind.Instance)
 	barriers  []chan struct{} // closed when the goroutine that calls handlers comes round

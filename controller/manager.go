@@ -92,6 +92,9 @@ type Manager struct {
 
 type privateManager = private.Fields[struct {
 	Watched func() []*kind.Kind // the kinds of the informers that are required
+
+	// Troubled is called within seconds of the time when Troubles gains an entry. It must not block. Set it before Run, or leave it nil.
+	Troubled func()
 }]
 
 func (m *Manager) watched() (kinds []*kind.Kind) {
@@ -187,6 +190,7 @@ func SelectedInformer[T kind.Instance](m *Manager, t kind.Type[T], cfg InformerC
 	}
 	i := NewInformer(m.client, t, cfg)
 	i.core.metrics = m.metrics
+	i.core.manager.Store(m)
 	i.core.emptyIfUnserved = m.cfg.EmptyIfUnserved && builtIn(t.Kind())
 	m.informers[id] = i
 	m.cores = append(m.cores, i.core)

@@ -84,8 +84,9 @@ func From[T kind.Instance](i *Informer[T], keys func(obj T) []Key, where ...Pred
 	if i == nil || keys == nil {
 		return Source{err: errIncompleteSource}
 	}
-	return Source{attach: func(_ *Manager, c *Controller) {
+	return Source{attach: func(m *Manager, c *Controller) {
 		name := i.core.kind.Name
+		i.core.manager.Store(m)
 		c.watched = append(c.watched, i.core)
 		i.core.onChange(func(old, new kind.Instance) {
 			for _, p := range where {

@@ -7,6 +7,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
@@ -76,6 +77,12 @@ func (m *Manager) Troubles() []Trouble {
 	return all
 }
 
+func (m *Manager) noteTrouble() {
+	if troubled := private.Of(m).Troubled; troubled != nil {
+		troubled()
+	}
+}
+
 // workingStream is how long a stream must stay open to end an informer's failures. A server may accept every watch and fail it at once.
 const workingStream = time.Second
 
@@ -122,6 +129,9 @@ func (i *informer) endAttempt(began time.Time, err error) {
 // logTrouble reports a hang, and without a logger also lasting failures, once until a stream works.
 func (i *informer) logTrouble() {
 	t, troubled := i.trouble()
+	if m := i.manager.Load(); troubled && m != nil {
+		m.noteTrouble()
+	}
 	if !troubled || (!t.Hung && !workloop.Silent(i.logger)) {
 		return
 	}

@@ -26,8 +26,12 @@ const (
 	burstStep  = burstBytes / 4
 )
 
-// noteGrowth wakes retention each time the state has grown by burstStep.
+// noteGrowth ends a rest of retention, and wakes it each time the state has grown by burstStep.
 func (s *Store) noteGrowth(before, now *view) {
+	select {
+	case s.published <- struct{}{}:
+	default:
+	}
 	if now.bytes/burstStep > before.bytes/burstStep {
 		select {
 		case s.grown <- struct{}{}:
@@ -98,21 +102,36 @@ func (r *retention) run(ctx context.Context, s *Store) {
 	if r.bytes > 0 {
 		full, grown = time.Tick(time.Second), s.grown
 	}
-	for {
+	for checked := int64(-1); ; { // the revision whose history was last compared with its bound
+		r.rest(ctx, s, checked)
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-aged:
-			revision := r.next(now, s.current.Load())
+		case <-aged: // after a rest, the time of the tick is long past
+			revision := r.next(time.Now(), s.current.Load())
 			s.aged.Store(r.old)
 			if s.engine.term() != 0 {
 				s.compactHistory(ctx, revision)
 			}
 		case <-full:
+			checked = s.current.Load().revision
 			s.compactHistory(ctx, r.excess(s, 0))
 		case <-grown:
 			s.compactHistory(ctx, r.excess(s, burstBytes))
 		}
+	}
+}
+
+// rest waits for a write if only that can give retention work. A disk can also fill up, and a member can become the leader.
+func (r *retention) rest(ctx context.Context, s *Store, checked int64) {
+	revision := s.current.Load().revision
+	hasWork := (r.age > 0 && r.old != revision) || (r.bytes > 0 && checked != revision)
+	if hasWork || s.durable() != nil || s.Name() != "" {
+		return
+	}
+	select {
+	case <-s.published:
+	case <-ctx.Done():
 	}
 }
 

@@ -47,6 +47,7 @@ type Store struct {
 	observers   observers
 	retries     turns.ByKey   // of Update
 	grown       chan struct{} // wakes retention when the state has grown by burstStep
+	published   chan struct{} // wakes retention from its rest
 	founder     atomic.Bool   // Found has given it a name
 	// delivered is what watchers were given last, without and with previous values.
 	delivered [2]atomic.Pointer[delivered]
@@ -71,7 +72,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	}
 	s := &Store{cfg: cfg, limits: limits, space: newDiskSpace(&cfg), stopped: make(chan struct{})}
 	s.leaseKeeper = newLeaseKeeper(&s.leaseAges)
-	s.grown = make(chan struct{}, 1)
+	s.grown, s.published = make(chan struct{}, 1), make(chan struct{}, 1)
 	s.markStopped = sync.OnceFunc(func() { close(s.stopped) })
 	s.space.beforeOpen(s)
 	if cfg.Metrics != nil {

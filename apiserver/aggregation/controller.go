@@ -43,7 +43,8 @@ type Config struct {
 	Servers map[schema.GroupVersion]http.Handler
 
 	// Fallbacks are like Servers, but have no APIService, so that a chart can install one of the same name. A fallback serves its
-	// version until an APIService with a Service or a CRD does, and again when that is deleted.
+	// version until an APIService with a Service or a CRD does, and again when that is deleted. Its list of resources is read once
+	// each time.
 	Fallbacks map[schema.GroupVersion]http.Handler
 
 	// Definitions is the kind whose objects make Versions change, such as crd.Type().Kind(); nil means that it does not.
@@ -262,6 +263,9 @@ func (c *Controller) tend(ctx context.Context, s *server, look func(context.Cont
 		s.countOutage(err)
 		if s.learn(resources, err == nil) {
 			c.publish()
+		}
+		if s.fallback && err == nil {
+			return
 		}
 		wait := lookEvery
 		if err != nil {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	certificatesv1 "k8s.io/api/certificates/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -21,41 +20,59 @@ import (
 // Signer is the signer name of the ClusterTrustBundle.
 const Signer = "kubernetes.io/kube-apiserver-serving"
 
-// followInterval is how often Follow looks for new CAs.
-const followInterval = 10 * time.Second
-
 type reconciler struct {
 	client    client.Client
 	authority func() []byte
-	resync    time.Duration
 	there     *controller.Informer[*certificatesv1.ClusterTrustBundle]
 }
 
 // New registers the ClusterTrustBundle publisher with m. The authority argument holds the PEM-encoded CA certificates.
 func New(m *controller.Manager, authority []byte) error {
-	return add(m, func() []byte { return authority }, 0)
+	return add(m, func() []byte { return authority }, nil)
 }
 
-// Follow is like New, for CAs that are renewed or rotated. It publishes a change within ten seconds.
-func Follow(m *controller.Manager, authority func() []byte) error {
-	if authority == nil {
-		return errors.New("trustbundle: the function that returns the CA is nil")
+// Follow is like New, for CAs that are renewed or rotated. changed returns a channel that is closed when they next change.
+func Follow(m *controller.Manager, authority func() []byte, changed func() <-chan struct{}) error {
+	if authority == nil || changed == nil {
+		return errors.New("trustbundle: want a function that returns the CA, and one that reports its changes")
 	}
-	return add(m, authority, followInterval)
+	return add(m, authority, changed)
 }
 
-func add(m *controller.Manager, authority func() []byte, resync time.Duration) error {
+func add(m *controller.Manager, authority func() []byte, changed func() <-chan struct{}) error {
 	if block, _ := pem.Decode(authority()); m == nil || block == nil {
 		return errors.New("trustbundle: want a manager, and a CA certificate in PEM")
 	}
-	r := &reconciler{client: m.Client(), authority: authority, resync: resync, there: controller.InformerFor(m, kind.ClusterTrustBundle)}
+	r := &reconciler{client: m.Client(), authority: authority, there: controller.InformerFor(m, kind.ClusterTrustBundle)}
 	c, err := controller.New(m, "trustbundle", r, controller.Config{}, controller.For(kind.ClusterTrustBundle, controller.Where(func(old, now *certificatesv1.ClusterTrustBundle) bool {
 		return (old != nil && old.Spec.SignerName == Signer) || (now != nil && now.Spec.SignerName == Signer)
 	})))
-	if err == nil {
-		c.Enqueue(controller.KeyOf(r.wanted())) // it may not exist
+	if err != nil {
+		return err
 	}
-	return err
+	c.Enqueue(controller.KeyOf(r.wanted())) // it may not exist
+	if changed != nil {
+		m.Add(controller.RunnableFunc(func(ctx context.Context) error { return r.follow(ctx, c, changed) }))
+	}
+	return nil
+}
+
+// follow reconciles the new bundle and the former ones whenever the CAs have changed.
+func (r *reconciler) follow(ctx context.Context, c *controller.Controller, changed func() <-chan struct{}) error {
+	for {
+		next := changed()
+		c.Enqueue(controller.KeyOf(r.wanted()))
+		for _, bundle := range r.there.List() {
+			if bundle.Spec.SignerName == Signer {
+				c.Enqueue(controller.KeyOf(bundle))
+			}
+		}
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 func (r *reconciler) wanted() *certificatesv1.ClusterTrustBundle {
@@ -74,7 +91,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{}, err
 	}
 	if key.Name == wanted.Name {
-		return controller.Result{RequeueAfter: r.resync}, nil
+		return controller.Result{}, nil
 	}
 	if old, ok := r.there.Get("", key.Name); ok {
 		return controller.Result{}, client.IgnoreNotFound(client.For(r.client, kind.ClusterTrustBundle).Delete(ctx, "", old.Name, client.IfUID(old.UID)))

@@ -95,6 +95,7 @@ type Core struct {
 	misdials misdials
 	outages  outages
 	surveyed lastSurvey
+	alerts   chan struct{} // see alert
 
 	listener   net.Listener         // of the HTTPS API
 	budget     *shares.Budget       // of the listener's clients
@@ -132,6 +133,7 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 		opened: make(chan struct{}), ready: make(chan struct{}), stopped: make(chan struct{}),
 		changing: make(chan struct{}, 1), replicated: make(chan struct{}), electing: make(chan struct{}),
 	}
+	c.alerts, c.Failures.OnFailure = make(chan struct{}, 1), c.alert
 	c.offer = storagequota.Offer{Memory: memlimit.Bytes(), Bytes: cfg.StorageQuota}
 	c.budget = c.newBudget()
 	c.setUpMetrics()

@@ -41,6 +41,8 @@ const logInterval = time.Minute
 
 // Failures holds the current error of each component that is being retried. It is safe for concurrent use.
 type Failures struct {
+	OnFailure func() // called for each error that is reported; set it before the first, or leave it nil
+
 	log     *zap.Logger
 	mu      sync.Mutex
 	current map[string]failure
@@ -70,6 +72,9 @@ func (f *Failures) Report(component string, err error) {
 		f.current[component] = failure{err, last.logged}
 	}
 	f.mu.Unlock()
+	if err != nil && f.OnFailure != nil {
+		f.OnFailure()
+	}
 	switch {
 	case due:
 		f.log.Error("component failed and will be retried", zap.String("component", component), zap.Error(err))

@@ -56,6 +56,8 @@ type Config[K comparable, C any] struct {
 	// Announce, if set, receives the errors of a key that are terminal or have recurred for a second. If it returns true, it is not
 	// called for the same streak of failures for a minute.
 	Announce func(K, error) bool
+	// Troubled, if set, is called at most Lasting before Troubles first lists a key, or soon afterwards. It must not block or use the loop.
+	Troubled func()
 }
 
 // Result is the result of a successful reconcile.

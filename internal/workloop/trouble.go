@@ -81,6 +81,13 @@ func (l *Loop[K, C]) noteFailure(t *task[K, C], o *outcome, retryAfter time.Dura
 	}
 	if lasts || o.terminal {
 		l.failing[it] = struct{}{}
+		l.noteTrouble()
+	}
+}
+
+func (l *Loop[K, C]) noteTrouble() {
+	if l.cfg.Troubled != nil {
+		l.cfg.Troubled()
 	}
 }
 

@@ -55,6 +55,7 @@ func (l *Loop[K, C]) inspect() {
 	l.mu.Unlock()
 
 	for _, t := range hung {
+		l.noteTrouble()
 		age := time.Since(t.Running).Round(time.Second)
 		l.warn("the reconcile of %s has been running for %v, and may be hung", l.cfg.Display(t.Key), age)
 	}

@@ -33,7 +33,7 @@ const (
 // ErrNotKept means that a Keeper does not run.
 var ErrNotKept = errors.New("it does not run the controllers")
 
-// Config configures a Keeper. Only Metrics may be nil.
+// Config configures a Keeper. Only Metrics, StableUntil and Alerts may be nil.
 type Config struct {
 	Kinds   Kinds
 	Facts   func(context.Context) Facts // must return within a few seconds
@@ -43,6 +43,11 @@ type Config struct {
 
 	// OnDemand replaces the periodic rounds with one for each call of List.
 	OnDemand bool
+
+	// StableUntil returns the time before which the Facts gain a problem only after a write to the store or a value in Alerts, which has
+	// a buffer. The rounds pause until then, unless something is under observation. Nil, or a time that has passed, means no pause.
+	StableUntil func() time.Time
+	Alerts      chan struct{}
 
 	// Target returns the object that gets the events about a problem's object, or about the zero value. It must not wait for a quorum.
 	Target func(adminapi.ProblemObject) kind.Instance
@@ -62,6 +67,7 @@ type Keeper struct {
 	watched   map[ref]bool // the objects that are judged at each whole round
 	awaited   []*source    // that had not synced at the last round
 	saved     time.Time
+	active    activity
 	custom    customKinds
 	failing   map[adminapi.ProblemObject]bool // the objects that have the problem ReconcileFailing
 
@@ -134,15 +140,22 @@ func (k *Keeper) run(ctx context.Context) error {
 			k.round(ctx, next)
 			if next == wholeRound {
 				next = partialRound
+				for k.rest(ctx) {
+					k.round(ctx, wholeRound)
+				}
 			} else {
 				next = wholeRound
 			}
 		case done := <-k.refreshes:
-			k.catchUp(ctx)
-			k.round(ctx, refreshRound)
-			close(done)
+			k.serveRefresh(ctx, done)
 		}
 	}
+}
+
+func (k *Keeper) serveRefresh(ctx context.Context, done chan struct{}) {
+	k.catchUp(ctx)
+	k.round(ctx, refreshRound)
+	close(done)
 }
 
 // noteChange runs in an informer, for every change of every object.
@@ -157,6 +170,7 @@ func (k *Keeper) noteChange(s *source, old, obj kind.Instance) {
 	if obj == nil {
 		obj = old
 	}
+	rungroup.Notify(k.cfg.Alerts) // an informer that recovers is later than the write
 	k.changeMu.Lock()
 	defer k.changeMu.Unlock()
 	k.changed[ref{source: s, key: controller.KeyOf(obj)}] = true

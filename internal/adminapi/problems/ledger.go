@@ -75,6 +75,7 @@ type ledger struct {
 
 	started   time.Time
 	renewed   time.Time            // when the last whole round that has finished began
+	resting   bool                 // no round is due, so the list does not age
 	ended     []entry              // the latest first
 	inherited map[key]entry        // current under the previous leader, and not yet found again; Ended is the change of leader
 	outages   map[string]time.Time // the beginning of the last one that was recorded, by member
@@ -211,7 +212,7 @@ func (l *ledger) recordOutage(member string, o Outage) {
 func (l *ledger) outdated(now time.Time) (_ adminapi.Problem, isOutdated bool) {
 	f := found(ListOutdated, cluster, "the list of problems has not been renewed since "+timestamp(l.renewed)+", so it may be incomplete")
 	f.Since = l.renewed.Add(maxAge)
-	return f.Problem, now.After(f.Since)
+	return f.Problem, !l.resting && now.After(f.Since)
 }
 
 // recordDelay adds the time for which the list has been outdated afterwards, if there was any.

@@ -62,6 +62,16 @@ func (c *Credentials) Expiries(visit func(name string, at time.Time, due bool)) 
 	}
 }
 
+// NextDue returns when the notice period of a certificate next begins, or latest if that is earlier.
+func (c *Credentials) NextDue(latest time.Time) time.Time {
+	for _, e := range c.expiries() {
+		if due := e.at.Add(-e.notice); e.notice > 0 && due.Before(latest) {
+			latest = due
+		}
+	}
+	return latest
+}
+
 // presented returns the certificates that a TLS client would send.
 func presented(cfg *tls.Config) (certs []*x509.Certificate) {
 	var chain [][]byte

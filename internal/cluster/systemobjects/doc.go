@@ -5,5 +5,6 @@
 //
 // The writes pass through admission like any other, so a quota, a policy, an unreachable webhook or a full disk can reject them. That must
 // never keep a control plane from starting: each group of objects is reconciled independently, in the background, and retried until it
-// succeeds. Every built-in object is read first and written only if it is missing or wrong, so an ordinary restart writes nothing.
+// succeeds. Every built-in object is read first and written only if it is missing or wrong, so an ordinary restart writes nothing. A group
+// is checked again when one of its objects or a CA changes. Only the endpoints of members are checked periodically.
 package systemobjects

@@ -50,6 +50,7 @@ type Hub struct {
 	windows      windowPool
 	intake       hostnet.Intake // for dials
 	pulsed       atomic.Int64   // the last notice.Pulse
+	used         chan struct{}  // gets a value for each tunnel, standby and invitation
 
 	outageEnds atomic.Pointer[time.Time] // of the latest outage of the quorum, at the latest so far; nil before the first
 
@@ -64,7 +65,7 @@ func NewHub(members Members, limit int) *Hub {
 	h.tunnels.limit, h.tunnels.byKey = limit, map[string][]*tunnel{}
 	limits := streammemory.Current()
 	h.streams.Capacity, h.streams.Scope = limits.Member, streamlimit.MemberMemory
-	h.windows.free = limits.Windows
+	h.windows.free, h.used = limits.Windows, make(chan struct{}, 1)
 	h.running, h.stop = context.WithCancel(context.Background())
 	h.relays, h.pooledRelays = h.newRelays(), h.newPooledRelays()
 	return h
@@ -78,9 +79,7 @@ func (h *Hub) Run(ctx context.Context) error {
 	defer h.endStandbys()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { h.closeWhenIsolated(ctx) })
-	wg.Go(func() { h.closeUnused(ctx) })
-	wg.Go(func() { h.sendPulses(ctx) })
+	wg.Go(func() { h.supervise(ctx) })
 	for {
 		conn, err := h.members.Accept(ctx)
 		if err != nil { // the tunnels work without other members
@@ -88,6 +87,20 @@ func (h *Hub) Run(ctx context.Context) error {
 		}
 		wg.Go(func() { serveStreams(ctx, h.windows.server(conn), h.serveMember) })
 	}
+}
+
+// supervise runs the periodic work from the first use on, so a control plane without machines never wakes for it.
+func (h *Hub) supervise(ctx context.Context) {
+	select {
+	case <-h.used:
+	case <-ctx.Done():
+		return
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { h.closeWhenIsolated(ctx) })
+	wg.Go(func() { h.closeUnused(ctx) })
+	h.sendPulses(ctx)
+	wg.Wait()
 }
 
 // closeWhenIsolated makes machines move their Standby and their sole tunnel to a member that the others can reach.
@@ -154,6 +167,7 @@ func (h *Hub) Serve(w http.ResponseWriter, r *http.Request, owner Owner) {
 }
 
 func (h *Hub) hold(ctx context.Context, w http.ResponseWriter, t *tunnel) {
+	rungroup.Notify(h.used)
 	ctx, t.close = context.WithCancel(ctx)
 	defer h.tunnels.close(t)
 	defer context.AfterFunc(h.running, t.close)()

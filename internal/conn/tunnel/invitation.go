@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
@@ -39,6 +41,7 @@ func (h *Hub) invite(ctx context.Context, key string) {
 		inv = &invitation{pause: minInvitationPause}
 		inv.pending, inv.settle = context.WithTimeout(h.running, ownHeadStart)
 		h.invitations[key] = inv
+		rungroup.Notify(h.used)
 	}
 	if now := time.Now(); !now.Before(inv.next) {
 		inv.next, inv.pause = now.Add(inv.pause), min(2*inv.pause, maxInvitationPause)

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // Standby is another connection of a machine, over which a member can ask it for a tunnel. No method may block.
@@ -41,6 +43,7 @@ func (n notice) String() string {
 
 // AddStandby registers the Standby of the machine with a key, and ends its earlier one.
 func (h *Hub) AddStandby(key string, s Standby) (remove func()) {
+	rungroup.Notify(h.used)
 	added := &standby{Standby: s}
 	h.mu.Lock()
 	older := h.standbys[key]

@@ -1,0 +1,2 @@
+// Package storechange wakes a loop when a store has been written, so that the loop need not poll.
+package storechange
