@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/expr"
 	"github.com/keelson-dev/keelson/apiserver/hook"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Type is the kind of definitions, with its behaviour.
@@ -116,7 +117,13 @@ type Config struct {
 type Kinds struct {
 	cfg Config
 	env func() (*expr.Env, error) // made when the first rule is evaluated
+
+	privateKinds
 }
+
+type privateKinds = private.Fields[struct {
+	ShareSchemas bool // keep compiled schemas for later servers of the process; set it before the first call of Of
+}]
 
 // New makes a maker of kinds.
 func New(cfg Config) *Kinds {
@@ -193,32 +200,23 @@ func (m *Kinds) Same(a, b kind.Instance) bool {
 		x.UID == y.UID && equality.Semantic.DeepEqual(x.Spec, y.Spec) && equality.Semantic.DeepEqual(x.Status.AcceptedNames, y.Status.AcceptedNames)
 }
 
+func (m *Kinds) schema(v *DefinitionVersion) *compiledSchema {
+	switch {
+	case v.Schema == nil:
+		return newCompiledSchema(m.env, nil)
+	case private.Of(m).ShareSchemas:
+		return sharedSchema(m.env, v.Schema.OpenAPIV3Schema)
+	}
+	return newCompiledSchema(m.env, v.Schema.OpenAPIV3Schema)
+}
+
 // version makes the kind of one version. What its schema takes is made ready when it is first needed. Stored is the kind of
 // the storage version, or nil if v is that version.
 func (m *Kinds) version(d *CustomResourceDefinition, v *DefinitionVersion, stored *kind.Kind) (*kind.Kind, error) {
-	r := &resource{spec: &d.Spec, version: v, patterns: sync.OnceValue(v.patterns)}
+	r := &resource{spec: &d.Spec, version: v, compiledSchema: m.schema(v)}
 	if c := d.Spec.Conversion; stored != nil && (c == nil || c.Strategy != WebhookConverter) {
 		r.storage = stored.Custom
 	}
-	r.root = sync.OnceValues(func() (*node, error) {
-		if v.Schema == nil {
-			return nil, nil
-		}
-		root, err := compile(v.Schema.OpenAPIV3Schema)
-		pruneDefaults(root, true, false)
-		return root, err
-	})
-	r.rules = sync.OnceValues(func() (*ruleTree, error) {
-		root, err := r.root()
-		if err != nil || !root.hasRules() {
-			return nil, err
-		}
-		env, err := m.env()
-		if err != nil {
-			return nil, err
-		}
-		return compileRules(env, root, true), nil
-	})
 	names := d.Status.AcceptedNames
 	t, err := kind.Dynamic(kind.Kind{
 		Group: d.Spec.Group, Version: v.Name, Name: names.Kind, ListName: names.ListKind, Plural: names.Plural, Singular: names.Singular,

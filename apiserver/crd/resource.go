@@ -24,12 +24,11 @@ import (
 
 // resource is one version of a custom resource: how its objects are treated.
 type resource struct {
-	spec     *Spec
-	version  *DefinitionVersion
-	root     func() (*node, error)     // its schema
-	rules    func() (*ruleTree, error) // the rules in it; nil when there are none
-	patterns func() *patternTree       // those in it
-	storage  *kind.Custom              // of the storage version; nil if it is this one, or if a webhook converts to it
+	*compiledSchema
+
+	spec    *Spec
+	version *DefinitionVersion
+	storage *kind.Custom // of the storage version; nil if it is this one, or if a webhook converts to it
 
 	// unratcheted is the object of the latest update if no rule was ratcheted for it. It spares ratcheted a second evaluation.
 	unratcheted atomic.Pointer[unstructured.Unstructured]

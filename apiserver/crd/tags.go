@@ -115,7 +115,7 @@ func readTags(k *kind.Kind, goType reflect.Type, export bool) (*tagged, error) {
 		return nil, err
 	}
 	t := &tagged{
-		resource: &resource{spec: &Spec{}, version: &b.version}, status: k.Status || k.Stored().Status,
+		resource: &resource{compiledSchema: &compiledSchema{}, spec: &Spec{}, version: &b.version}, status: k.Status || k.Stored().Status,
 		defaults: b.defaults, lacking: required(p), goType: goType,
 	}
 	v := &b.version

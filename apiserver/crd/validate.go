@@ -209,7 +209,7 @@ func validateVersionSchema(env func() (*expr.Env, error), v *DefinitionVersion, 
 	}
 	at = at.Child("openAPIV3Schema")
 	if !keepsSchema(v, old) {
-		return validateSchema(env, v.Schema.OpenAPIV3Schema, status, at)
+		return validateSchemaOnce(env, v.Schema.OpenAPIV3Schema, status, at)
 	}
 	// An equal schema may still have an empty list that the stored one lacks, and that is not allowed everywhere.
 	was := old.Spec.version(v.Name)

@@ -117,6 +117,10 @@ func (n *newSet) value(s *shape, start int, before there, v reflect.Value) {
 		n.leaf(start, before, v)
 		return
 	}
+	if s.opaque && v.Kind() == reflect.Slice && v.Len() > 0 { // it is new whatever its items are, as the versions of a CRD
+		n.out = append(n.out, '}', ',')
+		return
+	}
 	in := inside(v)
 	if s.form == strange {
 		n.strange = n.strange || in.IsValid() || before == zeroed

@@ -36,6 +36,7 @@ const (
 type shape struct {
 	form   form
 	custom bool // the type writes itself
+	opaque bool // it is strange only because its values cannot be compared
 	twins  *twins.Type
 	fields []field    // of a struct, by JSON name
 	omits  []omission // one for each
@@ -101,7 +102,7 @@ func (s *shapes) of(t reflect.Type, ref schema.TypeRef) *shape {
 		s.fill(out, t, atom)
 	}
 	if out.form == scalar && !out.custom && !tellsApart(t) || out.form == entries && !tellsApart(t.Key()) {
-		out.form = strange
+		out.form, out.opaque = strange, out.form == scalar
 	}
 	return out
 }

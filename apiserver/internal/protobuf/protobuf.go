@@ -1,6 +1,7 @@
 package protobuf
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -137,20 +138,26 @@ func (c *Codec[T]) appendField(out []byte, f tagged, v reflect.Value) ([]byte, e
 
 // appendMap writes a map as protobuf has it: messages with a key and a value, here in the order of the keys.
 func (c *Codec[T]) appendMap(out []byte, f tagged, v reflect.Value) ([]byte, error) {
+	if v.Len() == 0 {
+		return out, nil
+	}
 	keys := make([]string, 0, v.Len())
 	for it := v.MapRange(); it.Next(); {
 		keys = append(keys, it.Key().String())
 	}
 	slices.Sort(keys)
+
+	value := reflect.New(v.Type().Elem()).Elem()
 	for _, k := range keys {
-		value := reflect.New(v.Type().Elem()).Elem()
 		value.Set(v.MapIndex(reflect.ValueOf(k)))
-		entry := protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), k)
+		out = protowire.AppendTag(out, f.number, protowire.BytesType)
+		start := len(out)
+		entry := protowire.AppendString(protowire.AppendTag(out, 1, protowire.BytesType), k)
 		entry, err := c.appendOne(entry, tagged{number: 2, wire: protowire.BytesType}, value)
 		if err != nil {
 			return nil, err
 		}
-		out = protowire.AppendBytes(protowire.AppendTag(out, f.number, protowire.BytesType), entry)
+		out = insertLength(entry, start)
 	}
 	return out, nil
 }
@@ -170,15 +177,20 @@ func (c *Codec[T]) appendOne(out []byte, f tagged, v reflect.Value) ([]byte, err
 	case reflect.Slice:
 		return protowire.AppendBytes(out, v.Bytes()), nil
 	case reflect.Struct:
-		addressable := reflect.New(v.Type()).Elem()
-		addressable.Set(v)
-		data, err := c.appendMessage(nil, addressable)
+		start := len(out)
+		out, err := c.appendMessage(out, v)
 		if err != nil {
 			return nil, err
 		}
-		return protowire.AppendBytes(out, data), nil
+		return insertLength(out, start), nil
 	}
 	return nil, fmt.Errorf("a %v has no protobuf form", v.Type())
+}
+
+// insertLength puts the length of out[start:] before it. That is much cheaper than a buffer for each level of a deep message.
+func insertLength(out []byte, start int) []byte {
+	var buffer [binary.MaxVarintLen64]byte
+	return slices.Insert(out, start, protowire.AppendVarint(buffer[:0], uint64(len(out)-start))...)
 }
 
 func (c *Codec[T]) readMessage(data []byte, v reflect.Value, depth int) error {

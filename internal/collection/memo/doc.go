@@ -1,0 +1,2 @@
+// Package memo keeps the results of costly pure functions, by the digest of their input.
+package memo
