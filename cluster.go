@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/kubernetes/embeddednet"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/proxy/dns"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
@@ -52,7 +53,15 @@ type Cluster struct {
 
 	dns      atomic.Pointer[dns.Server] // nil without DNS
 	kubelets kubeletListeners
+
+	privateCluster
 }
+
+// privateCluster has the settings of the test kits, which set them before Run.
+type privateCluster = private.Fields[struct {
+	ShareSchemas bool             // keep the compiled schemas of CRDs for later clusters of the process
+	WebhookTime  func() time.Time // at which the certificates of webhooks must be valid; nil means now
+}]
 
 // coreOf returns the implementation. No field or method names its type, because every importer would then compile the generic types in it.
 //

@@ -23,6 +23,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
@@ -79,7 +80,13 @@ type Caller struct {
 
 	mu         sync.Mutex
 	transports map[identity]*http.Transport
+
+	privateCaller
 }
+
+type privateCaller = private.Fields[struct {
+	Time func() time.Time // as in tls.Config; set it before the first call
+}]
 
 // identity is who a server must prove to be. Connections are shared by those who ask for the same.
 type identity struct {
@@ -206,7 +213,7 @@ func (c *Caller) transport(server string, authorities []byte) (*http.Transport, 
 	if t := c.transports[id]; t != nil {
 		return t, nil
 	}
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: server}
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: server, Time: private.Of(c).Time}
 	if len(authorities) > 0 {
 		cfg.RootCAs = x509.NewCertPool()
 		if !cfg.RootCAs.AppendCertsFromPEM(authorities) {

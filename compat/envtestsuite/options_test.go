@@ -68,15 +68,36 @@ func TestWritesTakeTime(t *testing.T) {
 
 func TestServerOutsideTheSuite(t *testing.T) {
 	server := httptest.NewServer(http.NotFoundHandler())
+	server.Config.SetKeepAlivesEnabled(false)
 	defer server.Close()
 	new(managertest.Suite).Run(t, func(t *testing.T) {
-		c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-		response, err := c.Get(server.URL)
-		require.NoError(t, err)
-		require.NoError(t, response.Body.Close())
-		require.Equal(t, http.StatusNotFound, response.StatusCode)
+		requireNotFound(t, new(http.Client), server.URL)
 		time.Sleep(time.Hour)
 	})
+}
+
+func TestServerInMemory(t *testing.T) {
+	var suite managertest.Suite
+	suite.Run(t, func(t *testing.T) {
+		attach(t, &suite, &envtest.Environment{})
+		called := make(chan struct{}, 1)
+		server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(time.Minute)
+			called <- struct{}{}
+			http.NotFound(w, r)
+		}))
+		c := server.Client()
+		requireNotFound(t, c, server.URL)
+		<-called
+		time.Sleep(time.Hour)
+	})
+}
+
+func requireNotFound(t *testing.T, c *http.Client, url string) {
+	response, err := c.Get(url)
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	require.Equal(t, http.StatusNotFound, response.StatusCode)
 }
 
 func TestEventsOfOneInstant(t *testing.T) {

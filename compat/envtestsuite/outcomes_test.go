@@ -1,13 +1,16 @@
 package envtestsuite
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +21,8 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // scenarioVariable names the scenario that a child process runs.
@@ -59,11 +64,47 @@ type scenario struct {
 	flags         []string
 	inRun, inMain func(*testing.T)
 	exits         bool // testMain ends with os.Exit
+	serves        bool // server runs outside the suite
 	passes        bool
 	output        string // a regular expression
 }
 
-var outside = make(chan struct{})
+var (
+	warned = make(chan struct{}) // closed at the end of stdin, which follows the suite's warning
+	server *httptest.Server      // responds to /slow only then
+)
+
+// warningWatcher collects the output of a child, and ends its stdin once it has warned.
+type warningWatcher struct {
+	output []byte
+	stdin  io.Closer
+}
+
+func (w *warningWatcher) Write(p []byte) (int, error) {
+	w.output = append(w.output, p...)
+	if bytes.Contains(w.output, []byte("still waiting")) {
+		_ = w.stdin.Close()
+	}
+	return len(p), nil
+}
+
+// prepareChild sets the variables that scenarios wait for.
+func prepareChild(t *testing.T, s scenario) {
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		close(warned)
+	}()
+	if s.serves {
+		server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/slow" {
+				<-warned
+				w.Header().Set("Connection", "close")
+			}
+			http.NotFound(w, r)
+		}))
+		t.Cleanup(server.Close)
+	}
+}
 
 var scenarios = map[string]scenario{
 	"ginkgo":         {flags: []string{"-ginkgo.focus=passing"}, passes: true, output: "3 Passed"},
@@ -77,26 +118,44 @@ var scenarios = map[string]scenario{
 	"failure":  {inRun: func(t *testing.T) { t.Run("a", func(t *testing.T) { t.Fatal("wrong") }) }, output: `--- FAIL: \S+/suite/a .*wrong`},
 	"panic":    {inRun: func(*testing.T) { panic("in a test") }, output: `panic: in a test.*outcomes_test.go`},
 	"deadlock": {inRun: func(*testing.T) { <-make(chan int) }, output: `all goroutines in bubble are blocked.*outcomes_test.go`},
-	"channel":  {inRun: func(*testing.T) { <-outside }, output: `outcomes_test.go.*something outside the suite`},
+	"channel":  {inRun: func(*testing.T) { <-warned }, passes: true, output: `outcomes_test.go.*something outside the suite.*PASS`},
 	"mutex": {output: `outcomes_test.go.*waits for a mutex`, inRun: func(*testing.T) {
 		var mu sync.Mutex
 		for {
 			mu.Lock()
 		}
 	}},
-	"process": {output: `waits for a process.*RealTime`, inRun: func(t *testing.T) {
-		cat := exec.Command("cat") // ends when this process closes the pipe
-		_, err := cat.StdinPipe()
-		require.NoError(t, err)
+	"slow process": {passes: true, output: `still waiting.*waits for a process.*PASS`, inRun: func(t *testing.T) {
+		cat := exec.Command("cat")
+		cat.Stdin = os.Stdin
 		require.NoError(t, cat.Run())
 	}},
+	"slow request": {passes: true, output: `still waiting.*waits for data.*PASS`, serves: true, inRun: func(t *testing.T) {
+		requireNotFound(t, new(http.Client), server.URL+"/slow")
+	}},
+	"idle connection": {output: `has stopped.*SetKeepAlivesEnabled`, serves: true, inRun: func(t *testing.T) {
+		requireNotFound(t, new(http.Client), server.URL)
+		time.Sleep(time.Second)
+	}},
+	"busy loop": {passes: true, output: `outcomes_test.go.*keeps running.*PASS`, inRun: func(*testing.T) {
+		for !rungroup.IsClosed(warned) {
+			runtime.Gosched()
+		}
+	}},
+	"polling": {passes: true, output: "PASS", inRun: func(t *testing.T) {
+		c := attach(t, &keelson, &envtest.Environment{})
+		for deadline := time.Now().Add(2 * time.Second); time.Now().Before(deadline); {
+			require.Error(t, c.Get(t.Context(), client.ObjectKey{Namespace: "default", Name: "a"}, &corev1.Secret{}))
+		}
+	}},
+	"former pattern": {flags: []string{"-test.run=TestOutcomes/a"}, output: `use -run TestOutcomes/suite/NAME`, inRun: func(*testing.T) {}},
 	"short processes": {passes: true, output: "PASS", inRun: func(t *testing.T) {
 		for range 26 { // together they outlast a stall
 			require.NoError(t, exec.Command("sleep", "0.5").Run())
 			time.Sleep(time.Second)
 		}
 	}},
-	"no conversion webhook": {output: `must be converted to another version.*WebhookMux`, inRun: func(t *testing.T) {
+	"no conversion webhook": {output: `must be converted to another version.*WebhookServer`, inRun: func(t *testing.T) {
 		c := attach(t, &keelson, &envtest.Environment{Scheme: scheme, CRDDirectoryPaths: []string{"testdata/crds"}})
 		require.Error(t, c.Create(t.Context(), &oldPool{ObjectMeta: named("a")}))
 	}},
@@ -115,7 +174,7 @@ rules: [{apiGroups: [""], resources: [secrets], verbs: [get]}]}`
 		require.NoError(t, c.Create(t.Context(), &corev1.Secret{ObjectMeta: named("a")}))
 	}},
 
-	"main": {passes: true, output: "PASS", inMain: func(t *testing.T) {
+	"main": {passes: true, output: "PASS", flags: []string{"-test.timeout=10m"}, inMain: func(t *testing.T) {
 		for _, name := range []string{"a", "b", "c", "d"} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -126,7 +185,12 @@ rules: [{apiGroups: [""], resources: [secrets], verbs: [get]}]}`
 	}},
 	"failure in main":  {inMain: func(t *testing.T) { t.Fatal("wrong") }, output: `--- FAIL.*wrong`},
 	"panic in main":    {inMain: func(*testing.T) { panic("in a test") }, output: `panic: in a test`},
-	"deadlock in main": {inMain: func(*testing.T) { <-make(chan int) }, flags: []string{"-test.timeout=10m"}, output: `test timed out`},
+	"deadlock in main": {inMain: func(*testing.T) { <-make(chan int) }, flags: []string{"-test.timeout=2s"}, output: `test timed out after 2s`},
+	"busy loop in main": {flags: []string{"-test.timeout=1s"}, output: `test timed out after 1s`, inMain: func(*testing.T) {
+		for {
+			runtime.Gosched()
+		}
+	}},
 
 	"exit": {exits: true, passes: true, output: "PASS", inMain: func(*testing.T) {}},
 	"exit without conversion webhook": {exits: true, output: `must be converted to another version`, inMain: func(t *testing.T) {
@@ -143,6 +207,7 @@ func TestOutcomes(t *testing.T) {
 	if name := os.Getenv(scenarioVariable); name != "" {
 		switch s := scenarios[name]; {
 		case s.inRun != nil:
+			prepareChild(t, s)
 			keelson.Run(t, s.inRun)
 		case s.inMain != nil:
 			s.inMain(t)
@@ -159,7 +224,13 @@ func TestOutcomes(t *testing.T) {
 				args := append([]string{"-test.run=^TestOutcomes$", "-ginkgo.no-color"}, s.flags...)
 				child := exec.CommandContext(t.Context(), os.Args[0], args...)
 				child.Env = append(os.Environ(), scenarioVariable+"="+name, "TMPDIR="+t.TempDir())
-				out, err := child.CombinedOutput()
+				stdin, err := child.StdinPipe()
+				require.NoError(t, err)
+				watcher := &warningWatcher{stdin: stdin}
+				child.Stdout, child.Stderr = watcher, watcher
+
+				err = child.Run()
+				out := watcher.output
 				require.Equal(t, s.passes, err == nil, "%v\n%s", err, out)
 				require.Regexp(t, "(?s)"+s.output, string(out))
 			})

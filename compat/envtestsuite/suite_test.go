@@ -40,6 +40,7 @@ func testControllers(t *testing.T) {
 var _ = BeforeSuite(func() {
 	testEnv = &envtest.Environment{Scheme: scheme, CRDDirectoryPaths: []string{"testdata/crds"}}
 	testEnv.WebhookInstallOptions.Paths = []string{"testdata/webhooks.yaml"}
+	metricsserver.DefaultBindAddress = "0"
 	Expect(keelson.Attach(testEnv)).To(Succeed())
 	cfg, err := testEnv.Start()
 	Expect(err).NotTo(HaveOccurred())
@@ -48,14 +49,11 @@ var _ = BeforeSuite(func() {
 
 	install := testEnv.WebhookInstallOptions
 	serving := webhook.Options{Host: install.LocalServingHost, Port: install.LocalServingPort, CertDir: install.LocalServingCertDir}
+	server := webhook.NewServer(serving)
 	if !keelson.RealTime {
-		serving = webhook.Options{
-			Port: -1, WebhookMux: keelson.Webhooks(),
-		}
+		server = keelson.WebhookServer(server)
 	}
-	manager, err := ctrl.NewManager(cfg, ctrl.Options{
-		Scheme: scheme, Metrics: metricsserver.Options{BindAddress: "0"}, WebhookServer: webhook.NewServer(serving),
-	})
+	manager, err := ctrl.NewManager(cfg, ctrl.Options{Scheme: scheme, WebhookServer: server})
 	Expect(err).NotTo(HaveOccurred())
 	var ctx context.Context
 	ctx, cancel = context.WithCancel(context.Background())

@@ -3,6 +3,7 @@ package envtestsuite
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
@@ -21,12 +22,15 @@ func TestWebhookServerForEachSpec(t *testing.T) {
 
 		for _, reason := range []string{"the first server", "the second server"} {
 			deny := func(context.Context, admission.Request) admission.Response { return admission.Denied(reason) }
-			server := webhook.NewServer(webhook.Options{Port: -1, WebhookMux: suite.Webhooks()})
+			server := suite.WebhookServer(webhook.NewServer(webhook.Options{}))
 			server.Register("/validate-pools", &admission.Webhook{Handler: admission.HandlerFunc(deny)})
 			require.ErrorContains(t, c.Create(t.Context(), &pool{ObjectMeta: named("a")}), reason)
 		}
 
 		suite.Webhooks() // for another manager, which leaves this path alone
+		require.ErrorContains(t, c.Create(t.Context(), &pool{ObjectMeta: named("a")}), "the second server")
+
+		time.Sleep(90 * 24 * time.Hour) // envtest's certificate lasts for a week
 		require.ErrorContains(t, c.Create(t.Context(), &pool{ObjectMeta: named("a")}), "the second server")
 	})
 }

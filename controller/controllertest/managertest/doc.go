@@ -57,7 +57,10 @@
 // every reconcile therefore changes nothing the second time, although it would loop forever in a real cluster. To
 // expose this bug, inject a Fault with a Delay for updates. A controller that requeues almost immediately, for example
 // with a RequeueAfter of one nanosecond, effectively stops the clock; the stack dump from the go test timeout shows
-// where.
+// where. So does a loop that polls a cache without sleeping. One that polls the API server through REST or Test ends, because a request
+// takes 10 ms once it has been repeated 200 times at the same instant.
+//
+// The certificate in ControlPlane.REST lasts for a year. To skip more time than that, set Config.Cluster.CertificateLifetime.
 //
 // Outside an exploration, a reconcile error appears only in the manager's log (with Process.Logger,
 // go test prints it with -v or when the test fails). The same is true of a panic, unless the manager sets

@@ -31,6 +31,7 @@ type environment struct {
 	t        *suiteT
 	cp       *ControlPlane
 	webhooks *webhooks
+	users    users
 	inMemory atomic.Bool // Suite.Webhooks has been called
 	unserved sync.Once   // reports a conversion without a webhook
 
@@ -70,8 +71,21 @@ func newEnvironment(testEnv any, run *suiteRun, realTime bool) (*environment, er
 }
 
 // field returns the field with a path such as "A.B", or the zero Value.
-func (e *environment) field(names string) reflect.Value {
-	v := e.fields
+func (e *environment) field(names string) reflect.Value { return fieldOf(e.fields, names) }
+
+// setFields sets fields of a struct of controller-runtime, by their paths.
+func setFields(v reflect.Value, values map[string]any) error {
+	for path, value := range values {
+		field := fieldOf(v, path)
+		if !field.CanSet() || !reflect.TypeOf(value).AssignableTo(field.Type()) {
+			return fmt.Errorf("cannot set %s of %s: want that of controller-runtime 0.24 or later", path, v.Type())
+		}
+		field.Set(reflect.ValueOf(value))
+	}
+	return nil
+}
+
+func fieldOf(v reflect.Value, names string) reflect.Value {
 	for name := range strings.SplitSeq(names, ".") {
 		if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
 			return reflect.Value{}
@@ -105,6 +119,9 @@ func (e *environment) tlsConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		dir := e.webhookOption("LocalServingCertDir")
 		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"))
+		if err == nil && pair.Leaf != nil {
+			e.cp.hooks.expires.Store(&pair.Leaf.NotAfter)
+		}
 		return &pair, err
 	}}
 }
@@ -173,8 +190,8 @@ func (e *environment) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	text := "no webhook is registered at " + r.URL.Path + ": set it up with a manager whose webhook.Options have " +
-		"Port: -1 and WebhookMux: Suite.Webhooks()"
+	text := "no webhook is registered at " + r.URL.Path + ": set it up with a manager whose WebhookServer is from " +
+		"Suite.WebhookServer"
 	if r.URL.Path == convertPath { // an informer would only log the error, and wait forever
 		e.unserved.Do(func() { e.t.Errorf("managertest: an object must be converted to another version, but %s", text) })
 	}

@@ -54,16 +54,7 @@ func Manager[Options any, M manager[Checker], Checker ~func(*http.Request) error
 
 // configure adapts a ctrl.Options to the process.
 func (p Process) configure(options reflect.Value, webhooks any) error {
-	field := func(path string) reflect.Value {
-		v := options
-		for name := range strings.SplitSeq(path, ".") {
-			if v.Kind() != reflect.Struct {
-				return reflect.Value{}
-			}
-			v = v.FieldByName(name)
-		}
-		return v
-	}
+	field := func(path string) reflect.Value { return fieldOf(options, path) }
 	isSet := func(path string) bool { return field(path).IsValid() && !field(path).IsZero() }
 	values := map[string]any{
 		"Logger":                        p.Logger,
@@ -86,12 +77,8 @@ func (p Process) configure(options reflect.Value, webhooks any) error {
 	}
 	detach(field("Cache"))
 	detach(field("Client"))
-	for path, value := range values {
-		if !field(path).CanSet() || !reflect.TypeOf(value).AssignableTo(field(path).Type()) {
-			const text = "managertest.Manager: cannot set %s of %s: want the Options of controller-runtime 0.24 or later"
-			return fmt.Errorf(text, path, options.Type())
-		}
-		field(path).Set(reflect.ValueOf(value))
+	if err := setFields(options, values); err != nil {
+		return fmt.Errorf("managertest.Manager: %w", err)
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -33,6 +35,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/tempdirs"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Config configures a [ControlPlane]. The zero value is valid.
@@ -89,8 +92,8 @@ type ControlPlane struct {
 	// Faults injects faults into the requests of every client of the HTTPS API except those built from Test.
 	Faults *controllertest.Faults
 
-	// Webhooks routes the API server's webhook calls to handlers by path. Pass it to the manager's webhook server as
-	// WebhookMux.
+	// Webhooks routes the API server's webhook calls to handlers by path. [Manager] uses it. A manager that the test builds
+	// itself needs controller-runtime 0.25, and webhook.Options{Port: -1, WebhookMux: cp.Webhooks}.
 	Webhooks *http.ServeMux
 
 	t      testing.TB
@@ -98,6 +101,7 @@ type ControlPlane struct {
 	open   atomic.Int64 // the number of such requests through REST that are in flight
 	broken *runaway.Breakdown
 	hooks  *webhooks
+	polls  *polls
 	role   *operatorRole // nil without Config.RBAC, and in an exploration
 
 	exploration *explore.Run // nil outside controllertest.Explore
@@ -130,6 +134,7 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 	test := authn.System("test")
 	api := memnet.Listen(apiHost)
 	cfg.Cluster.Listen, cfg.Cluster.Listener, cfg.Cluster.DialWebhook = "", api, hooks.dial
+	cfg.Cluster.Hosts = append(slices.Clone(cfg.Cluster.Hosts), apiHost)
 	cfg.Cluster.Admission = append([]admission.Plugin{{Name: "Idle", Validate: cp.count}, cp.broken.Detector(test.Name).Plugin()}, cfg.Cluster.Admission...)
 	if cp.exploration = explore.From(t); cp.exploration != nil {
 		cfg.Cluster.Admission = append(cfg.Cluster.Admission, controllertest.Seeded(cp.exploration.Seed()), cp.exploration.Plugin())
@@ -187,6 +192,7 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 	if cp.Cluster, err = keelson.New(cfg.Cluster); err != nil {
 		cp.invalid(err)
 	}
+	private.Of(cp.Cluster).ShareSchemas, private.Of(cp.Cluster).WebhookTime = true, hooks.now
 	cp.run("the webhooks' server", hooks.serve)
 	cp.run("the cluster", cp.runCluster)
 	ctx, cancel := context.WithTimeout(t.Context(), startTime)
@@ -197,11 +203,15 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 	}
 	cp.REST = &rest.Config{
 		Host: access.Server, Dial: api.DialContext, QPS: -1, // no limit
+		Proxy:           func(*http.Request) (*url.URL, error) { return nil, nil }, // whatever HTTPS_PROXY specifies
 		TLSClientConfig: rest.TLSClientConfig{CAData: access.CAData, CertData: access.CertData, KeyData: access.KeyData},
 	}
 	cp.REST.Wrap(func(next http.RoundTripper) http.RoundTripper { return &following{next, &cp.open} })
 	cp.Test = rest.AnonymousClientConfig(cp.REST)
 	cp.Test.BearerToken = token
+	if err := cp.pacePolls(ctx); err != nil {
+		t.Fatalf("managertest: %v", err)
+	}
 	if err := cp.assumeRole(ctx); err != nil {
 		cp.invalid(err)
 	}
@@ -220,6 +230,18 @@ func start(t testing.TB, cfg Config, w world) *ControlPlane {
 		}
 	}
 	return cp
+}
+
+// pacePolls leaves out explorations, in which a controller that never sleeps is a finding.
+func (cp *ControlPlane) pacePolls(ctx context.Context) error {
+	s, err := cp.Cluster.Store(ctx)
+	if err != nil || cp.exploration != nil {
+		return err
+	}
+	cp.polls = &polls{revision: func() int64 { return s.Position().Revision }, sleep: time.Sleep}
+	cp.REST.Wrap(cp.polls.wrap)
+	cp.Test.Wrap(cp.polls.wrap)
+	return nil
 }
 
 // runCluster runs the cluster. In an exploration, it leaves out the default objects that no run has needed.
@@ -259,8 +281,8 @@ func withDefaultGates(adjust func(*apiserver.Config)) func(*apiserver.Config) {
 	}
 }
 
-// apiHost is a name in the API server's certificate.
-const apiHost = "kubernetes.default.svc"
+// apiHost never resolves (RFC 6761). A kubeconfig cannot hold the function that dials in memory, and must not lead to another cluster.
+const apiHost = "managertest.invalid"
 
 const (
 	startTime = time.Minute

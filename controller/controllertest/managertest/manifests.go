@@ -3,7 +3,6 @@ package managertest
 import (
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"net/url"
 	"slices"
@@ -49,25 +48,16 @@ func (cp *ControlPlane) install(ctx context.Context, paths []string, authority [
 		}
 		found := 0
 		for _, file := range files {
-			objects, err := cp.read(file)
+			objects, err := cp.prepare(file)
 			if err != nil {
 				return fmt.Errorf("%s: %w", file, err)
 			}
 			found += len(objects)
 			for _, obj := range objects {
-				if obj.GetKind() == "CustomResourceDefinition" {
-					names = append(names, obj.GetName())
-					obj = offerConversion(obj, cp.exploration != nil)
-					if cp.schemas != nil {
-						obj = cp.schemas.strip(obj)
-					}
+				if obj.crdName != "" {
+					names = append(names, obj.crdName)
 				}
-				redirect(obj, authority)
-				data, err := json.Marshal(obj.Object)
-				if err != nil {
-					return err
-				}
-				if _, err := client.Apply(ctx, cp.Cluster.Client(), cp.Cluster.Kinds(), data); err != nil {
+				if err := obj.install(ctx, cp, authority); err != nil {
 					return fmt.Errorf("%s: %w", file, err)
 				}
 			}
@@ -97,11 +87,29 @@ func (cp *ControlPlane) served(ctx context.Context, names []string) error {
 	return nil
 }
 
-// read is like the function read. An exploration reads a file once, and drops the descriptions, which are most of a CRD.
-func (cp *ControlPlane) read(file string) ([]*unstructured.Unstructured, error) {
+// prepare returns the objects of a file in the form in which this control plane installs them.
+func (cp *ControlPlane) prepare(file string) ([]prepared, error) {
 	if cp.exploration == nil {
-		return read(file)
+		return prepareFile(file)
 	}
+	objects, err := cp.read(file)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]prepared, len(objects))
+	for i, obj := range objects {
+		if obj.GetKind() == crdKind {
+			obj = cp.schemas.strip(offerConversion(obj, true))
+		}
+		if all[i], err = prepare(obj); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// read is like the function read, for an exploration. It reads a file once, and drops the descriptions, which are most of a CRD.
+func (cp *ControlPlane) read(file string) ([]*unstructured.Unstructured, error) {
 	if objects, ok := cp.exploration.Shared().Load(file); ok {
 		return objects.([]*unstructured.Unstructured), nil
 	}
@@ -138,7 +146,13 @@ func dropDescriptions(tree any) {
 
 // read returns the objects in a file that install creates.
 func read(file string) ([]*unstructured.Unstructured, error) {
-	return manifests.Read(file, []string{"CustomResourceDefinition", "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"})
+	return manifests.Read(file, installedKinds())
+}
+
+const crdKind = "CustomResourceDefinition"
+
+func installedKinds() []string {
+	return []string{crdKind, "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"}
 }
 
 // redirect points an object's webhooks at the test's webhook server.

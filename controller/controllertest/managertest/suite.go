@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/bubble"
@@ -40,7 +41,8 @@ import (
 // the first call. A Suite must not be copied.
 //
 // The clock starts at the real time, and advances only while every goroutine of the suite waits. One that waits for a socket, a process
-// or a mutex stops it. If nothing else happens for ten real seconds, the test binary exits with that goroutine's stack and a remedy.
+// or a mutex stops it, and so does one that never waits. After ten real seconds, the suite prints that goroutine's stack and a remedy. It
+// then keeps waiting for work that may end, such as a process or a request, and exits if only listeners, idle connections or mutexes wait.
 type Suite struct {
 	// Controllers adds garbage collection, the other built-in controllers, and a node on which pods run as with Config.SimulatePods.
 	Controllers bool
@@ -77,9 +79,10 @@ type suiteRun struct {
 // Goroutines that it leaves behind are not an error.
 func (s *Suite) Run(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
+	ran := false
 	err := s.run(func(r *suiteRun) {
 		t.Run("suite", func(t *testing.T) {
-			r.t = t
+			r.t, ran = t, true
 			t.Cleanup(r.stop)
 			f(t)
 		})
@@ -87,15 +90,25 @@ func (s *Suite) Run(t *testing.T, f func(t *testing.T)) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// A pattern from before the move would otherwise pass, with no test run.
+	test, subtest, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
+	namesSubtest := test != "" && subtest != ""
+	if !ran && namesSubtest && flag.Lookup("test.skip").Value.String() == "" {
+		t.Fatalf("managertest: -run selects nothing, because Suite.Run adds the subtest suite: use -run %s/suite/NAME", t.Name())
+	}
 }
 
 // Main is like [Suite.Run] for a suite that starts envtest in TestMain. Rename that function, and pass it as testMain:
 //
 //	func TestMain(m *testing.M) { keelson.Main(m, testMain) }
 //
-// All tests of the package then share one bubble, so none can call synctest.Test, and go test -timeout counts virtual time. A failure of a
+// All tests of the package then share one bubble, so none can call synctest.Test, and go test -timeout counts real time. A failure of a
 // cluster, or of a function passed to [ControlPlane.Run], ends the process at once.
 func (s *Suite) Main(m *testing.M, testMain func(*testing.M)) {
+	if !s.RealTime {
+		defer enforceTimeout()()
+	}
 	err := s.run(func(r *suiteRun) {
 		testMain(m)
 		r.stop()
@@ -128,7 +141,7 @@ func (s *Suite) run(f func(*suiteRun)) error {
 
 	if s.RealTime {
 		f(r)
-	} else if stall := bubble.Run(func() { f(r) }); stall != nil {
+	} else if stall := bubble.Run(func() { f(r) }, warnOfStall); stall != nil {
 		// The suite's goroutines cannot be woken, so its test cannot end.
 		stacks := strings.Join(stall.Stacks, "\n\n")
 		fmt.Fprintf(os.Stderr, "\n%s\n\nmanagertest: virtual time has stopped, because %s\n", stacks, remedy(stall))
@@ -140,16 +153,28 @@ func (s *Suite) run(f func(*suiteRun)) error {
 	return nil
 }
 
+func warnOfStall(stall *bubble.Stall) {
+	const text = "\n%s\n\nmanagertest: still waiting. Virtual time stands still while %s\n"
+	fmt.Fprintf(os.Stderr, text, strings.Join(stall.Stacks, "\n\n"), remedy(stall))
+}
+
 func remedy(stall *bubble.Stall) string {
 	const last = "Or set Suite.RealTime, to run the suite on the real clock."
 	switch stall.Cause {
+	case bubble.Busy:
+		return "a goroutine above keeps running.\n" +
+			"If it polls, call time.Sleep in its loop: until then, neither a timer nor its own deadline can expire.\n" + last
 	case bubble.Process:
 		return "a goroutine above waits for a process.\n" +
-			"Run the process before Suite.Run, or replace it with a fake. If it is etcd or kube-apiserver, call Suite.Attach first.\n" + last
+			"If that does not end by itself, start it before Suite.Run. If it is etcd or kube-apiserver, call Suite.Attach first.\n" + last
+	case bubble.Transfer:
+		return "a goroutine above waits for data from a real socket or pipe.\n" +
+			"If that is a server of the test, create it with httptest.NewTestServer, and use its Client.\n" + last
 	case bubble.Socket:
-		return "a goroutine above waits for a real socket or pipe.\n" +
-			"For a manager's metrics, set Metrics.BindAddress to \"0\". For its webhooks, use Suite.Webhooks.\n" +
-			"Start an httptest.Server before Suite.Run, and set DisableKeepAlives in its clients' transport.\n" + last
+		return "a goroutine above waits for a real socket or a file watcher.\n" +
+			"For a manager's metrics, set metricsserver.DefaultBindAddress, or its own Metrics.BindAddress, to \"0\".\n" +
+			"For its webhooks, use Suite.WebhookServer: controller-runtime 0.24 listens even with Port: -1.\n" +
+			"Create a test server with httptest.NewTestServer, or start it before Suite.Run with Config.SetKeepAlivesEnabled(false).\n" + last
 	case bubble.Mutex:
 		return "a goroutine above waits for a mutex.\n" +
 			"That is a deadlock, unless the holder waits for time. If it holds the mutex during a write, set Suite.NoWriteDelay.\n" + last
@@ -159,8 +184,8 @@ func remedy(stall *bubble.Stall) string {
 }
 
 // Attach starts a cluster for an *envtest.Environment, whose Start then installs CRDs and webhooks there instead of starting binaries.
-// Call it within [Suite.Run] or [Suite.Main], before each Start. The environment's AddUser and KubeConfig do not work, and flags for its
-// API server are an error.
+// Call it within [Suite.Run] or [Suite.Main], before each Start. The environment's AddUser needs [Suite.AllowUsers], its KubeConfig reaches
+// no cluster, and flags for its API server are an error.
 func (s *Suite) Attach(testEnv any) (err error) {
 	r := s.running.Load()
 	if r == nil {
@@ -182,7 +207,10 @@ func (s *Suite) Attach(testEnv any) (err error) {
 			err = failure
 		}
 	}()
-	cp := start(env.t, s.config(), world{nodes: 1})
+	cfg := s.config()
+	cfg.Cluster.Authenticators = []authn.Authenticator{&env.users}
+	cp := start(env.t, cfg, world{nodes: 1})
+	cp.polls.sleep = s.sleeper(r)
 	if broken := cp.broken.Context(); r.t == nil { // os.Exit in TestMain would skip the cleanups that report a breakdown
 		context.AfterFunc(broken, func() {
 			if err := context.Cause(broken); !errors.Is(err, context.Canceled) {
@@ -193,7 +221,7 @@ func (s *Suite) Attach(testEnv any) (err error) {
 	if !s.NoWriteDelay {
 		pacer := &latency.Pacer{Delay: latency.Write, Sleep: s.sleeper(r)}
 		for _, cfg := range []*rest.Config{cp.REST, cp.Test} {
-			cfg.Wrap(func(next http.RoundTripper) http.RoundTripper { return paced{next: next, pacer: pacer} })
+			cfg.Wrap(func(next http.RoundTripper) http.RoundTripper { return delayed{next: next, wait: pacer.Wait} })
 		}
 	}
 	env.connect(cp)
@@ -254,16 +282,6 @@ func (s *Suite) sleeper(r *suiteRun) func(time.Duration) {
 	}
 }
 
-type paced struct {
-	next  http.RoundTripper
-	pacer *latency.Pacer
-}
-
-func (p paced) RoundTrip(r *http.Request) (*http.Response, error) {
-	p.pacer.Wait(r)
-	return p.next.RoundTrip(r)
-}
-
 // ControlPlane returns the cluster of the latest [Suite.Attach], or nil. Its Test is what the environment's Start returns. To subject a
 // manager to RBAC or Faults, build it from REST.
 func (s *Suite) ControlPlane() *ControlPlane {
@@ -274,13 +292,28 @@ func (s *Suite) ControlPlane() *ControlPlane {
 	return nil
 }
 
-// Webhooks returns the handlers of admission and conversion webhooks, for a manager's webhook server that does not listen, since its socket
-// would stop virtual time. Call it after the environment's Start, in place of the Port in webhook.Options:
+// WebhookServer returns a replacement for a manager's webhook server, whose socket would stop virtual time. Call it after the environment's
+// Start, in ctrl.Options:
 //
-//	Port: -1, WebhookMux: keelson.Webhooks(),
+//	WebhookServer: keelson.WebhookServer(webhook.NewServer(options)),
 //
-// Each call returns a new mux for the cluster of the latest [Suite.Attach]. If several have a path, the newest serves it, so each spec can
-// start its own manager.
+// The argument only supplies the type, and is not started. The replacement registers its handlers with a new result of [Suite.Webhooks].
+func (s *Suite) WebhookServer[Server interface{ StartedChecker() Checker }, Checker ~func(*http.Request) error](server Server) Server {
+	mux := s.Webhooks()
+	if mux == nil {
+		return server
+	}
+	replacement, ok := any(webhookServer[Checker]{mux: mux}).(Server)
+	if !ok {
+		s.latest().t.Errorf("managertest: Suite.WebhookServer: got a %T, want a value of the interface type webhook.Server", server)
+		return server
+	}
+	return replacement
+}
+
+// Webhooks returns a new mux for the admission and conversion webhooks of the cluster of the latest [Suite.Attach]. If several have a path,
+// the newest serves it, so each spec can start its own manager. Call it after the environment's Start. Most suites use
+// [Suite.WebhookServer] instead, since webhook.Options{Port: -1, WebhookMux: mux} still opens a socket before controller-runtime 0.25.
 //
 // The environment's webhook port then completes TLS handshakes, because kubebuilder's suites wait for that. Before [Suite.Attach],
 // Webhooks returns nil and fails the suite.

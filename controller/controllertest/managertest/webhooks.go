@@ -20,6 +20,9 @@ import (
 // webhookHost is the name under which the API server finds the test's webhooks.
 const webhookHost = "webhooks.test"
 
+// certificateLifetime outlasts the time that any test skips.
+const certificateLifetime = 100 * 365 * 24 * time.Hour
+
 // webhooks serves handlers in memory, with a certificate because the API server requires one.
 type webhooks struct {
 	listener  *memnet.Listener
@@ -27,14 +30,15 @@ type webhooks struct {
 	authority []byte // the PEM certificate of the issuing CA
 
 	environment atomic.Pointer[environment] // set by Suite.Attach
+	expires     atomic.Pointer[time.Time]   // when the certificate that the environment has last served does
 }
 
 func newWebhooks(handler http.Handler) (*webhooks, error) {
-	ca, err := pki.NewCA("webhooks", 0)
+	ca, err := pki.NewCA("webhooks", certificateLifetime)
 	if err != nil {
 		return nil, err
 	}
-	pair, err := ca.Issue(pki.Request{Hosts: []string{webhookHost}})
+	pair, err := ca.Issue(pki.Request{Hosts: []string{webhookHost}, Validity: certificateLifetime})
 	if err != nil {
 		return nil, err
 	}
@@ -46,6 +50,14 @@ func newWebhooks(handler http.Handler) (*webhooks, error) {
 		listener: memnet.Listen(webhookHost), authority: ca.CertPEM(),
 		server: &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute, TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS13}},
 	}, nil
+}
+
+// now returns the time at which the API server checks the certificates of webhooks. It stops before envtest's expires, after a week.
+func (w *webhooks) now() time.Time {
+	if expires := w.expires.Load(); expires != nil && expires.Before(time.Now()) {
+		return *expires
+	}
+	return time.Now()
 }
 
 // dial connects to the test's webhooks in memory, and to other addresses over the network.

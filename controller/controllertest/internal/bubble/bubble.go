@@ -11,15 +11,16 @@ import (
 	"time"
 )
 
-// A stall is reported when this many looks in a row find the same goroutines waiting. That leaves time for a short process.
+// A stall is reported when this many looks in a row find the same goroutines waiting. Short work gets no warning.
 const (
 	lookTime   = time.Second
 	stallLooks = 10
 )
 
 // Run calls f in a new bubble whose clock starts at the real time. It returns nil when f has ended, whatever goroutines it leaves behind,
-// as a test binary would exit. If the bubble stalls, f is left waiting. A panic or a deadlock ends the process.
-func Run(f func()) *Stall {
+// as a test binary would exit. If the bubble stalls permanently, f is left waiting. For a stall that may end, Run calls warn once. A panic
+// or a deadlock ends the process.
+func Run(f func(), warn func(*Stall)) *Stall {
 	initSignals()
 	InitResolver(context.Background())
 
@@ -53,7 +54,7 @@ func Run(f func()) *Stall {
 			close(done)
 		})
 	}()
-	return watch(<-name, done)
+	return watch(<-name, done, warn)
 }
 
 // initSignals has the runtime create its channels for signals outside any bubble. It does so at the first call of Notify.
@@ -63,8 +64,8 @@ func initSignals() {
 	signal.Stop(c)
 }
 
-// watch looks at a bubble until done is closed or the bubble stalls.
-func watch(name string, done <-chan struct{}) *Stall {
+// watch looks at a bubble until done is closed or the bubble stalls permanently.
+func watch(name string, done <-chan struct{}, warn func(*Stall)) *Stall {
 	var previous string
 	for same := 0; ; {
 		select {
@@ -76,9 +77,13 @@ func watch(name string, done <-chan struct{}) *Stall {
 		if same++; stall == nil || state != previous {
 			same, previous = 0, state
 		}
-		if same == stallLooks {
+		if same != stallLooks {
+			continue
+		}
+		if stall.isPermanent() {
 			return stall
 		}
+		warn(stall)
 	}
 }
 

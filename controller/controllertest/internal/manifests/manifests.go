@@ -105,6 +105,11 @@ func Read(file string, kinds []string) ([]*unstructured.Unstructured, error) {
 	if err != nil {
 		return nil, err
 	}
+	return Parse(data, kinds)
+}
+
+// Parse is like Read for the content of a file.
+func Parse(data []byte, kinds []string) ([]*unstructured.Unstructured, error) {
 	documents, err := yamlfile.Documents(data)
 	if err != nil {
 		return nil, err
