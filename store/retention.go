@@ -26,7 +26,7 @@ const (
 	burstStep  = burstBytes / 4
 )
 
-// noteGrowth ends a rest of retention, and wakes it each time the state has grown by burstStep.
+// noteGrowth ends the pauses of retention, and wakes it each time the state has grown by burstStep.
 func (s *Store) noteGrowth(before, now *view) {
 	select {
 	case s.published <- struct{}{}:
@@ -103,11 +103,22 @@ func (r *retention) run(ctx context.Context, s *Store) {
 		full, grown = time.Tick(time.Second), s.grown
 	}
 	for checked := int64(-1); ; { // the revision whose history was last compared with its bound
-		r.rest(ctx, s, checked)
+		// In memory, only a write gives a check new work. Otherwise a disk can also fill up, or a member become the leader.
+		aged, full := aged, full
+		var published <-chan struct{}
+		revision, inMemory := s.current.Load().revision, s.durable() == nil && s.Name() == ""
+		if inMemory && revision == r.old {
+			aged, published = nil, s.published
+		}
+		if inMemory && revision == checked {
+			full, published = nil, s.published
+		}
+
 		select {
+		case <-published:
 		case <-ctx.Done():
 			return
-		case <-aged: // after a rest, the time of the tick is long past
+		case <-aged: // after a pause, the time of the tick is long past
 			revision := r.next(time.Now(), s.current.Load())
 			s.aged.Store(r.old)
 			if s.engine.term() != 0 {
@@ -119,19 +130,6 @@ func (r *retention) run(ctx context.Context, s *Store) {
 		case <-grown:
 			s.compactHistory(ctx, r.excess(s, burstBytes))
 		}
-	}
-}
-
-// rest waits for a write if only that can give retention work. A disk can also fill up, and a member can become the leader.
-func (r *retention) rest(ctx context.Context, s *Store, checked int64) {
-	revision := s.current.Load().revision
-	hasWork := (r.age > 0 && r.old != revision) || (r.bytes > 0 && checked != revision)
-	if hasWork || s.durable() != nil || s.Name() != "" {
-		return
-	}
-	select {
-	case <-s.published:
-	case <-ctx.Done():
 	}
 }
 

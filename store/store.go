@@ -47,7 +47,7 @@ type Store struct {
 	observers   observers
 	retries     turns.ByKey   // of Update
 	grown       chan struct{} // wakes retention when the state has grown by burstStep
-	published   chan struct{} // wakes retention from its rest
+	published   chan struct{} // ends the pauses of retention
 	founder     atomic.Bool   // Found has given it a name
 	// delivered is what watchers were given last, without and with previous values.
 	delivered [2]atomic.Pointer[delivered]

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
+	"github.com/keelson-dev/keelson/store"
 )
 
 const day = 24 * time.Hour
@@ -41,12 +42,18 @@ func wakeUps() int64 {
 
 // A loop that polls each minute exceeds the limit. To find it, run this test with -blockprofile, and view the contentions.
 func TestAnIdleClusterDoesNothing(t *testing.T) {
-	for name, cfg := range map[string]managertest.Config{"scheduler": {}, "simulated pods": {SimulatePods: true}} {
+	for name, cfg := range map[string]managertest.Config{
+		"scheduler": {}, "simulated pods": {SimulatePods: true},
+		"pods that stay pending": {Cluster: keelson.Config{Without: keelson.Controllers | keelson.Scheduler | keelson.ServiceAccounts}},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cfg.Manifests = []string{tempFile(t, widgetCRD)}
 				cp := managertest.New(t, cfg)
 				cp.Apply(`{apiVersion: example.com/v1, kind: Widget, metadata: {name: a}}`)
+				if name != "scheduler" { // it would try an unschedulable pod every few minutes
+					cp.Apply(`{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: a}]}}`)
+				}
 				time.Sleep(3 * time.Hour) // the events of the start expire
 
 				runtime.SetBlockProfileRate(1)
@@ -117,6 +124,30 @@ func TestAnIdleClusterNoticesProblems(t *testing.T) {
 			require.Len(t, logs.FilterMessage("a problem has begun").FilterField(zap.String("cause", cause)).All(), 1)
 		})
 	}
+}
+
+// A deletion is stuck only some time after the last write.
+func TestAnIdleClusterKeepsDeadlines(t *testing.T) {
+	beginning := func(keepAwake bool) (after time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			core, logs := observer.New(zap.WarnLevel)
+			cfg := keelson.Config{Logger: zap.New(core)}
+			if keepAwake {
+				cfg.Store = func(c *store.Config) { c.QuotaBytes = 1 << 30 } // which the rounds must sample
+			}
+			cp := managertest.New(t, managertest.Config{Cluster: cfg})
+			cp.Apply(`{apiVersion: v1, kind: Secret, metadata: {name: a, finalizers: [example.com/a]}}`)
+			require.NoError(t, client.For(cp.Cluster.Client(), kind.Secret).Delete(t.Context(), "default", "a"))
+			deleted := time.Now()
+
+			time.Sleep(time.Hour)
+			begun := logs.FilterMessage("a problem has begun").All()
+			require.Len(t, begun, 1)
+			after = begun[0].Time.Sub(deleted)
+		})
+		return after
+	}
+	require.InDelta(t, beginning(true).Seconds(), beginning(false).Seconds(), 10, "it must begin within a round of the usual time")
 }
 
 func get(t *testing.T, cfg *rest.Config, path string) (status func() int) {

@@ -45,10 +45,14 @@ func (envtestAuthn[User, Arguments]) Stop() error                       { return
 func (a envtestAuthn[User, Arguments]) AddUser(user User, base *rest.Config) (*rest.Config, error) {
 	fields, admin := reflect.ValueOf(user), a.env.cp.Test
 	groups, _ := reflect.TypeAssert[[]string](fields.FieldByName("Groups"))
+	groups = slices.Clone(groups)
+	if !slices.Contains(groups, authn.GroupAuthenticated) {
+		groups = append(groups, authn.GroupAuthenticated)
+	}
 
 	cfg := rest.CopyConfig(base) // often the administrator's, whose credentials must not remain
 	cfg.TLSClientConfig, cfg.BearerTokenFile = admin.TLSClientConfig, ""
-	cfg.BearerToken = a.env.users.add(authn.User{Name: fields.FieldByName("Name").String(), Groups: slices.Clone(groups)})
+	cfg.BearerToken = a.env.users.add(authn.User{Name: fields.FieldByName("Name").String(), Groups: groups})
 	cfg.Dial, cfg.Proxy = admin.Dial, admin.Proxy
 	if cfg.WrapTransport == nil {
 		cfg.WrapTransport = admin.WrapTransport

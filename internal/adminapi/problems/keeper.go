@@ -45,7 +45,7 @@ type Config struct {
 	OnDemand bool
 
 	// StableUntil returns the time before which the Facts gain a problem only after a write to the store or a value in Alerts, which has
-	// a buffer. The rounds pause until then, unless something is under observation. Nil, or a time that has passed, means no pause.
+	// a buffer. The rounds pause until then, or until an object is due. Nil, or a time that has passed, means no pause.
 	StableUntil func() time.Time
 	Alerts      chan struct{}
 

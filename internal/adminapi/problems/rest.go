@@ -2,7 +2,7 @@ package problems
 
 import (
 	"context"
-	"slices"
+	"reflect"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/adminapi"
@@ -10,7 +10,7 @@ import (
 )
 
 // lull is how long the rounds continue after a write or an alert. It outlasts the time that its consequences need to become Facts.
-const lull = time.Minute
+const lull = 15 * time.Second
 
 // activity is the latest write or alert that a Keeper has noticed.
 type activity struct {
@@ -24,7 +24,7 @@ func (k *Keeper) rest(ctx context.Context) bool {
 	if k.cfg.StableUntil == nil || time.Since(k.active.at) < lull || !k.isSettled() {
 		return false
 	}
-	left := time.Until(k.cfg.StableUntil())
+	left := k.unchangedFor(time.Until(k.cfg.StableUntil()))
 	if left < roundInterval {
 		return false
 	}
@@ -60,10 +60,42 @@ func (k *Keeper) noteActivity() {
 	}
 }
 
-// isSettled reports whether nothing waits for time to pass, and no problem can end without a write.
+// unchangedFor returns a time, up to limit, whose passing alone begins or ends no problem of an object.
+func (k *Keeper) unchangedFor(limit time.Duration) time.Duration {
+	now := time.Now()
+	for e := range k.ledger.pending {
+		if e.patience < postponed {
+			limit = min(limit, e.patience-now.Sub(e.Since))
+		}
+	}
+	if limit < roundInterval {
+		return limit
+	}
+
+	// Judges are pure functions, so they can be asked about the future. For one state of an object, no earlier finding returns.
+	current := k.forecast(k.ledger.renewed)
+	for limit >= roundInterval && !reflect.DeepEqual(current, k.forecast(now.Add(limit))) {
+		limit /= 2
+	}
+	return limit
+}
+
+// forecast returns the findings that the objects under observation have at a time, unless they change.
+func (k *Keeper) forecast(at time.Time) map[ref][]finding {
+	findings := map[ref][]finding{}
+	for r := range k.watched {
+		if obj, exists := r.source.get(r.key.Namespace, r.key.Name); exists {
+			findings[r] = r.source.judge(obj, at)
+		}
+	}
+	k.sources.round = newRoundCache()
+	return findings
+}
+
+// isSettled reports whether the Keeper has no work left over, and the Facts have no problem, which could end without a write.
 func (k *Keeper) isSettled() bool {
 	l := k.ledger // only run changes it
-	if l.unsaved || slices.Max([]int{len(l.pending), len(l.inherited), len(k.watched), len(k.awaited)}) > 0 {
+	if l.unsaved || len(l.inherited) > 0 || len(k.awaited) > 0 {
 		return false
 	}
 	for _, e := range l.scopes[ref{}] { // of the Facts
