@@ -185,7 +185,7 @@ rules: [{apiGroups: [""], resources: [secrets], verbs: [get]}]}`
 	}},
 	"failure in main":  {inMain: func(t *testing.T) { t.Fatal("wrong") }, output: `--- FAIL.*wrong`},
 	"panic in main":    {inMain: func(*testing.T) { panic("in a test") }, output: `panic: in a test`},
-	"deadlock in main": {inMain: func(*testing.T) { <-make(chan int) }, flags: []string{"-test.timeout=2s"}, output: `test timed out after 2s`},
+	"deadlock in main": {inMain: func(*testing.T) { <-make(chan int) }, flags: []string{"-test.timeout=2s"}, output: `timed out after 2s`},
 	"busy loop in main": {flags: []string{"-test.timeout=1s"}, output: `test timed out after 1s`, inMain: func(*testing.T) {
 		for {
 			runtime.Gosched()

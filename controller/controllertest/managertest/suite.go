@@ -174,7 +174,7 @@ func remedy(stall *bubble.Stall) string {
 		return "a goroutine above waits for a real socket or a file watcher.\n" +
 			"For a manager's metrics, set metricsserver.DefaultBindAddress, or its own Metrics.BindAddress, to \"0\".\n" +
 			"For its webhooks, use Suite.WebhookServer: controller-runtime 0.24 listens even with Port: -1.\n" +
-			"Create a test server with httptest.NewTestServer, or start it before Suite.Run with Config.SetKeepAlivesEnabled(false).\n" + last
+			"Create a test server with httptest.NewTestServer, or before Suite.Run with Config.SetKeepAlivesEnabled(false).\n" + last
 	case bubble.Mutex:
 		return "a goroutine above waits for a mutex.\n" +
 			"That is a deadlock, unless the holder waits for time. If it holds the mutex during a write, set Suite.NoWriteDelay.\n" + last

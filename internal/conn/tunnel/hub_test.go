@@ -34,6 +34,7 @@ func newSurvivor(t *testing.T) *survivor {
 			return nil, ctx.Err()
 		},
 	}, 10)
+	s.hub.used <- struct{}{} // so that the periodic checks count from now
 	go func() { _ = s.hub.Run(t.Context()) }()
 
 	owner := Owner{Key: "agent", OnDemand: true, Replaced: func(context.Context) bool { return false }}
