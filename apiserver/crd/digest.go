@@ -1,12 +1,12 @@
 package crd
 
 import (
+	"bufio"
 	"crypto/sha256"
 	"encoding/binary"
 	"math"
 	"reflect"
-	"slices"
-	"strings"
+	"strconv"
 
 	"github.com/keelson-dev/keelson/internal/collection/memo"
 )
@@ -14,44 +14,79 @@ import (
 // digest returns a key that only identical schemas share, and about the size of the schema's JSON. JSON and protobuf would not do as a
 // key, because they omit empty lists, and validation rejects some of those.
 func digest(p *JSONSchemaProps) (key memo.Key, size int) {
-	data := appendExactly(nil, reflect.ValueOf(p))
-	return sha256.Sum256(data), len(data)
+	hash := sha256.New()
+	d := digester{out: bufio.NewWriter(hash)}
+	d.value(reflect.ValueOf(p))
+	_ = d.out.Flush() // a hash never fails
+	return memo.Key(hash.Sum(nil)), d.size
 }
 
-// appendExactly appends an unambiguous encoding of a part of a schema.
-func appendExactly(out []byte, v reflect.Value) []byte {
-	if v.Kind() != reflect.Struct && v.IsZero() {
-		return append(out, 0)
-	}
-	out = append(out, 1)
+// digester writes an unambiguous encoding of a schema.
+type digester struct {
+	out  *bufio.Writer
+	size int
+}
+
+func (d *digester) number(n uint64) {
+	written, _ := d.out.Write(binary.AppendUvarint(d.out.AvailableBuffer(), n))
+	d.size += written
+}
+
+func (d *digester) text(s string) {
+	d.number(uint64(len(s)))
+	written, _ := d.out.WriteString(s)
+	d.size += written
+}
+
+func (d *digester) value(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Bool:
+		d.text(strconv.FormatBool(v.Bool()))
 	case reflect.Uint8:
-		out = binary.AppendUvarint(out, v.Uint())
+		d.number(v.Uint())
 	case reflect.Float64:
-		out = binary.AppendUvarint(out, math.Float64bits(v.Float()))
+		d.number(math.Float64bits(v.Float()))
 	case reflect.String:
-		out = append(binary.AppendVarint(out, int64(v.Len())), v.String()...)
+		d.text(v.String())
 	case reflect.Pointer:
-		out = appendExactly(out, v.Elem())
-	case reflect.Struct:
-		for i := range v.NumField() {
-			out = appendExactly(out, v.Field(i))
+		if !v.IsNil() { // only the root can be
+			d.value(v.Elem())
 		}
+	case reflect.Struct:
+		d.fields(v)
 	case reflect.Slice:
-		out = binary.AppendVarint(out, int64(v.Len()))
+		d.number(uint64(v.Len()))
 		for i := range v.Len() {
-			out = appendExactly(out, v.Index(i))
+			d.value(v.Index(i))
 		}
 	case reflect.Map:
-		keys := v.MapKeys()
-		slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
-		out = binary.AppendVarint(out, int64(len(keys)))
-		for _, key := range keys {
-			out = appendExactly(appendExactly(out, key), v.MapIndex(key))
+		if schemas, ok := reflect.TypeAssert[map[string]JSONSchemaProps](v); ok {
+			digestMap(d, schemas)
+		} else {
+			digestMap(d, v.Interface().(map[string]SchemaOrStringArray))
 		}
 	default:
-		out = binary.AppendVarint(out, v.Int())
+		d.number(uint64(v.Int()))
 	}
-	return out
+}
+
+// fields writes the fields that are not zero, which tells nil from empty.
+func (d *digester) fields(v reflect.Value) {
+	for i := range v.NumField() {
+		if f := v.Field(i); !f.IsZero() {
+			d.number(uint64(i + 1))
+			d.value(f)
+		}
+	}
+	d.number(0)
+}
+
+func digestMap[V any](d *digester, m map[string]V) {
+	d.number(uint64(len(m)))
+	var value V
+	for _, key := range sortedKeys(m) {
+		d.text(key)
+		value = m[key]
+		d.value(reflect.ValueOf(&value).Elem())
+	}
 }

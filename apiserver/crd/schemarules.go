@@ -118,6 +118,9 @@ func each(p *JSONSchemaProps, visit func(*JSONSchemaProps)) {
 		}
 	}
 	for _, m := range []map[string]JSONSchemaProps{p.Properties, p.PatternProperties, p.Definitions} {
+		if len(m) == 0 { // as in most parts of a schema
+			continue
+		}
 		for _, name := range sortedKeys(m) {
 			c := m[name]
 			visit(&c)

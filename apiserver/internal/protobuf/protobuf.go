@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -27,6 +28,7 @@ type message interface {
 // Codec writes and reads values of the struct type T.
 type Codec[T any] struct {
 	messages map[reflect.Type][]tagged // the fields of T and of all that it is made of
+	buffers  sync.Pool                 // of *[]byte; growing one for each large message would allocate five times its size
 }
 
 // New reads the tags of a type.
@@ -51,7 +53,15 @@ func (c *Codec[T]) add(t reflect.Type) {
 
 // Marshal gives the protobuf form.
 func (c *Codec[T]) Marshal(v *T) ([]byte, error) {
-	return c.appendMessage(nil, reflect.ValueOf(v).Elem())
+	buffer, ok := c.buffers.Get().(*[]byte)
+	if !ok {
+		buffer = new([]byte)
+	}
+	defer c.buffers.Put(buffer)
+
+	var err error
+	*buffer, err = c.appendMessage((*buffer)[:0], reflect.ValueOf(v).Elem())
+	return slices.Clone(*buffer), err
 }
 
 // Unmarshal reads the protobuf form. Fields that the type does not have are left out.
@@ -141,19 +151,23 @@ func (c *Codec[T]) appendMap(out []byte, f tagged, v reflect.Value) ([]byte, err
 	if v.Len() == 0 {
 		return out, nil
 	}
-	keys := make([]string, 0, v.Len())
-	for it := v.MapRange(); it.Next(); {
-		keys = append(keys, it.Key().String())
+	type pair struct {
+		key   string
+		value reflect.Value // addressable
 	}
-	slices.Sort(keys)
+	pairs := make([]pair, 0, v.Len())
+	for it := v.MapRange(); it.Next(); {
+		value := reflect.New(v.Type().Elem()).Elem()
+		value.SetIterValue(it)
+		pairs = append(pairs, pair{key: it.Key().String(), value: value})
+	}
+	slices.SortFunc(pairs, func(a, b pair) int { return strings.Compare(a.key, b.key) })
 
-	value := reflect.New(v.Type().Elem()).Elem()
-	for _, k := range keys {
-		value.Set(v.MapIndex(reflect.ValueOf(k)))
+	for _, p := range pairs {
 		out = protowire.AppendTag(out, f.number, protowire.BytesType)
 		start := len(out)
-		entry := protowire.AppendString(protowire.AppendTag(out, 1, protowire.BytesType), k)
-		entry, err := c.appendOne(entry, tagged{number: 2, wire: protowire.BytesType}, value)
+		entry := protowire.AppendString(protowire.AppendTag(out, 1, protowire.BytesType), p.key)
+		entry, err := c.appendOne(entry, tagged{number: 2, wire: protowire.BytesType}, p.value)
 		if err != nil {
 			return nil, err
 		}
