@@ -26,8 +26,12 @@ const (
 	burstStep  = burstBytes / 4
 )
 
-// noteGrowth wakes retention each time the state has grown by burstStep.
+// noteGrowth ends the pauses of retention, and wakes it each time the state has grown by burstStep.
 func (s *Store) noteGrowth(before, now *view) {
+	select {
+	case s.published <- struct{}{}:
+	default:
+	}
 	if now.bytes/burstStep > before.bytes/burstStep {
 		select {
 		case s.grown <- struct{}{}:
@@ -98,17 +102,30 @@ func (r *retention) run(ctx context.Context, s *Store) {
 	if r.bytes > 0 {
 		full, grown = time.Tick(time.Second), s.grown
 	}
-	for {
+	for checked := int64(-1); ; { // the revision whose history was last compared with its bound
+		// In memory, only a write gives a check new work. Otherwise a disk can also fill up, or a member become the leader.
+		aged, full := aged, full
+		var published <-chan struct{}
+		revision, inMemory := s.current.Load().revision, s.durable() == nil && s.Name() == ""
+		if inMemory && revision == r.old {
+			aged, published = nil, s.published
+		}
+		if inMemory && revision == checked {
+			full, published = nil, s.published
+		}
+
 		select {
+		case <-published:
 		case <-ctx.Done():
 			return
-		case now := <-aged:
-			revision := r.next(now, s.current.Load())
+		case <-aged: // after a pause, the time of the tick is long past
+			revision := r.next(time.Now(), s.current.Load())
 			s.aged.Store(r.old)
 			if s.engine.term() != 0 {
 				s.compactHistory(ctx, revision)
 			}
 		case <-full:
+			checked = s.current.Load().revision
 			s.compactHistory(ctx, r.excess(s, 0))
 		case <-grown:
 			s.compactHistory(ctx, r.excess(s, burstBytes))

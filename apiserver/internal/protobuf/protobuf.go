@@ -1,6 +1,7 @@
 package protobuf
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -26,6 +28,7 @@ type message interface {
 // Codec writes and reads values of the struct type T.
 type Codec[T any] struct {
 	messages map[reflect.Type][]tagged // the fields of T and of all that it is made of
+	buffers  sync.Pool                 // of *[]byte; growing one for each large message would allocate five times its size
 }
 
 // New reads the tags of a type.
@@ -50,7 +53,15 @@ func (c *Codec[T]) add(t reflect.Type) {
 
 // Marshal gives the protobuf form.
 func (c *Codec[T]) Marshal(v *T) ([]byte, error) {
-	return c.appendMessage(nil, reflect.ValueOf(v).Elem())
+	buffer, ok := c.buffers.Get().(*[]byte)
+	if !ok {
+		buffer = new([]byte)
+	}
+	defer c.buffers.Put(buffer)
+
+	var err error
+	*buffer, err = c.appendMessage((*buffer)[:0], reflect.ValueOf(v).Elem())
+	return slices.Clone(*buffer), err
 }
 
 // Unmarshal reads the protobuf form. Fields that the type does not have are left out.
@@ -137,20 +148,30 @@ func (c *Codec[T]) appendField(out []byte, f tagged, v reflect.Value) ([]byte, e
 
 // appendMap writes a map as protobuf has it: messages with a key and a value, here in the order of the keys.
 func (c *Codec[T]) appendMap(out []byte, f tagged, v reflect.Value) ([]byte, error) {
-	keys := make([]string, 0, v.Len())
-	for it := v.MapRange(); it.Next(); {
-		keys = append(keys, it.Key().String())
+	if v.Len() == 0 {
+		return out, nil
 	}
-	slices.Sort(keys)
-	for _, k := range keys {
+	type pair struct {
+		key   string
+		value reflect.Value // addressable
+	}
+	pairs := make([]pair, 0, v.Len())
+	for it := v.MapRange(); it.Next(); {
 		value := reflect.New(v.Type().Elem()).Elem()
-		value.Set(v.MapIndex(reflect.ValueOf(k)))
-		entry := protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), k)
-		entry, err := c.appendOne(entry, tagged{number: 2, wire: protowire.BytesType}, value)
+		value.SetIterValue(it)
+		pairs = append(pairs, pair{key: it.Key().String(), value: value})
+	}
+	slices.SortFunc(pairs, func(a, b pair) int { return strings.Compare(a.key, b.key) })
+
+	for _, p := range pairs {
+		out = protowire.AppendTag(out, f.number, protowire.BytesType)
+		start := len(out)
+		entry := protowire.AppendString(protowire.AppendTag(out, 1, protowire.BytesType), p.key)
+		entry, err := c.appendOne(entry, tagged{number: 2, wire: protowire.BytesType}, p.value)
 		if err != nil {
 			return nil, err
 		}
-		out = protowire.AppendBytes(protowire.AppendTag(out, f.number, protowire.BytesType), entry)
+		out = insertLength(entry, start)
 	}
 	return out, nil
 }
@@ -170,15 +191,20 @@ func (c *Codec[T]) appendOne(out []byte, f tagged, v reflect.Value) ([]byte, err
 	case reflect.Slice:
 		return protowire.AppendBytes(out, v.Bytes()), nil
 	case reflect.Struct:
-		addressable := reflect.New(v.Type()).Elem()
-		addressable.Set(v)
-		data, err := c.appendMessage(nil, addressable)
+		start := len(out)
+		out, err := c.appendMessage(out, v)
 		if err != nil {
 			return nil, err
 		}
-		return protowire.AppendBytes(out, data), nil
+		return insertLength(out, start), nil
 	}
 	return nil, fmt.Errorf("a %v has no protobuf form", v.Type())
+}
+
+// insertLength puts the length of out[start:] before it. That is much cheaper than a buffer for each level of a deep message.
+func insertLength(out []byte, start int) []byte {
+	var buffer [binary.MaxVarintLen64]byte
+	return slices.Insert(out, start, protowire.AppendVarint(buffer[:0], uint64(len(out)-start))...)
 }
 
 func (c *Codec[T]) readMessage(data []byte, v reflect.Value, depth int) error {
