@@ -13,10 +13,9 @@ import (
 	"github.com/keelson-dev/keelson/compat/oracle"
 )
 
-// isOutOfReach reports whether a step needs RBAC, an admission policy in force, or the feature gates that only the test kits turn off.
+// isOutOfReach reports whether a step needs RBAC, or an admission policy in force.
 func isOutOfReach(s oracle.Step) bool {
-	isGated := strings.Contains(s.Path, "/resource.k8s.io/") || strings.Contains(compact(s), "schedulingGroup")
-	return isGated || s.Header.Get("Impersonate-User") != "" || strings.HasSuffix(s.Path, "admissionpolicybindings")
+	return s.Header.Get("Impersonate-User") != "" || strings.HasSuffix(s.Path, "admissionpolicybindings")
 }
 
 func TestStrictFakeAgreesWithRecordedResponses(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -20,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/hook"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/internal/gated"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/store"
@@ -79,7 +81,8 @@ func (s *server) start(ctx context.Context) error {
 		return err
 	}
 
-	kinds := append(builtin.Kinds(), crd.Type().Kind())
+	served := slices.DeleteFunc(builtin.Kinds(), func(k *kind.Kind) bool { return gated.Unserved(k.GroupVersionResource()) })
+	kinds := append(gated.Defaults(served), crd.Type().Kind())
 	if !s.rules.strict {
 		deleteAtOnce(kinds)
 	}
@@ -88,12 +91,14 @@ func (s *server) start(ctx context.Context) error {
 		return err
 	}
 	custom := crd.New(crd.Config{Own: own, Hooks: hook.New(hook.Config{Dial: noWebhook})})
+	private.Of(custom).ShareSchemas = true
 	s.api, err = apiserver.New(st, apiserver.Config{
 		Kinds:             kinds,
 		Definitions:       &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: custom.Of, Same: custom.Same},
 		AdmissionFrom:     s.rules.plugins,
 		EventTTL:          -1, // The store expires no leases.
 		EmptyValuesDiffer: true,
+		MaxObjectBytes:    gated.MaxObjectBytes,
 	})
 	if err != nil {
 		return err

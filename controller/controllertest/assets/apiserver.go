@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/controller/controllertest/assets/internal/apis"
-	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
+	"github.com/keelson-dev/keelson/controller/internal/gated"
 	"github.com/keelson-dev/keelson/internal/release"
 	"github.com/keelson-dev/keelson/store"
 )

@@ -400,7 +400,8 @@ var rules = []rule{
 	{"controller/volumedriver", []string{
 		"apiserver/kind", "apiserver/client", "controller", "internal/kubernetes/csivolume", "internal/kubernetes/persistent",
 	}, "it speaks to drivers of volumes, and no other controller links them"},
-	{"controller/fake", []string{"apiserver/...", "store", "internal/cluster/admissionchain"}, "an API server without controllers"},
+	{"controller/fake", []string{"apiserver/...", "store", "internal/cluster/admissionchain", "controller/internal/gated"},
+		"an API server without controllers"},
 	{"controller/controllertest/assets", []string{
 		"internal/kubernetes/podresources",
 		"internal/kubernetes", "internal/kubernetes/policyquirk", "", "apiserver/...", "controller/...", "store", "store/etcdapi",
@@ -423,7 +424,7 @@ var rules = []rule{
 	{"controller/controllertest/internal/source", nil, "it reads Go files, and knows nothing of the API"},
 	{"controller/controllertest/internal/tempdirs", nil, "it only calls package testing"},
 	{"controller/controllertest/internal/vary", []string{"apiserver/kind", "apiserver/openapi"}, "a pure function of a schema"},
-	{"controller/controllertest/internal/gated", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/expr", "internal/kubernetes/device", "internal/kubernetes/featuregates"}, "it wraps the strategies of any kinds"},
+	{"controller/internal/gated", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/expr", "internal/kubernetes/device", "internal/kubernetes/featuregates"}, "it wraps the strategies of any kinds"},
 	{"controller/controllertest/internal/runaway", []string{"apiserver/kind", "apiserver/client", "apiserver/admission"}, "an admission plugin for control planes in tests"},
 	{"apiserver/aggregation", []string{
 		"internal/conn/forwarding", "internal/conn/linger", "apiserver/internal/protobuf", "apiserver/kind", "apiserver/client",
