@@ -259,6 +259,26 @@ func TestAStoredSetOfReplicasGetsNoDirectoryTooMany(t *testing.T) {
 	}
 }
 
+func TestUnitsThatRunWithoutTheDataThatTheyNowNeedRollOutAsUsual(t *testing.T) {
+	var keeps atomic.Bool
+	changeNeeds := func(cfg *controlplane.Config) {
+		cfg.Agents[0].Runs[0] = agent.Units[*server]{Kind: servers, Sets: sets.Kind(), Needs: func(s *server) agent.Needs {
+			needs := needsOf(s)
+			needs.Data.Keep = keeps.Load()
+			return needs
+		}}
+	}
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 6)
+		f.create(setSpec{Replicas: new(int32(3))})
+		keeps.Store(true)
+		observed := f.observe()
+		f.roll("2")
+		f.Advance(5 * time.Second)
+		require.Equal(t, 3, observed().fewestAvailable)
+	}, changeNeeds)
+}
+
 func TestAnEmptySetForgetsDataThatItsTemplateNoLongerHas(t *testing.T) {
 	withStoredSet(t, func(t *testing.T, s *storedSet) {
 		s.resizeTo(0)

@@ -70,7 +70,8 @@ func (m *member) noteOwnData() {
 	}
 	data := m.status.Data()
 	m.ownsData = data != nil && data.Generation > 0
-	m.awaitsData = m.keepsData && !m.ownsData && m.active()
+	isNew := m.active() && m.status.Starts == 0 // another may run without a directory, since Needs can change
+	m.awaitsData = isNew && m.keepsData && !m.ownsData
 	m.pinned = m.pinned || m.ownsData
 }
 
