@@ -3,6 +3,8 @@ package cli_test
 import (
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -65,6 +67,15 @@ func TestATenantGetsATokenForTheDashboard(t *testing.T) {
 	ann.run("get barns --token "+token).fails(t, 1, "does not accept the credentials")
 	ann.run("token create dashboard --token "+token).fails(t, 1, "no client certificate")
 	ann.run("token create dashboard --uses 1").fails(t, 2, "apply only to a token for agents")
+
+	t.Log("it would have the permissions of the certificate, and not those of an impersonated user")
+	content, err := os.ReadFile(admin.kubeconfig)
+	require.NoError(t, err)
+	asAnn := admin
+	asAnn.kubeconfig = filepath.Join(t.TempDir(), "kubeconfig")
+	impersonating := strings.Replace(string(content), "    client-certificate-data:", "    as: ann\n    client-certificate-data:", 1)
+	require.NoError(t, os.WriteFile(asAnn.kubeconfig, []byte(impersonating), 0o600))
+	asAnn.run("token create dashboard").fails(t, 1, `impersonates "ann"`)
 
 	t.Log("it is revoked with the kubeconfig")
 	admin.run("kubeconfig revoke ann").succeeds(t)

@@ -41,6 +41,10 @@ func (r *remote) createDashboardToken(ctx context.Context, valid time.Duration) 
 		return errors.New(`your credentials have no client certificate: log in with your bearer token, or use a kubeconfig from ` +
 			`"kubeconfig create"`)
 	}
+	if as := r.config.Impersonate.Username; as != "" {
+		return fmt.Errorf(`your kubeconfig impersonates %q, but the token would have the permissions of its certificate: `+
+			`use a kubeconfig from "kubeconfig create"`, as)
+	}
 	if err := r.call(ctx, http.MethodGet, "/api", nil, nil); err != nil { // a revoked certificate would otherwise fail only at the login
 		return err
 	}
