@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/controller/fake"
+	"github.com/keelson-dev/keelson/controller/internal/gated"
 )
 
 func TestFixturesAreStoredAsTheyAre(t *testing.T) {
@@ -41,7 +42,7 @@ func TestFixturesAreStoredAsTheyAre(t *testing.T) {
 // The pipeline otherwise sees only stored objects that were valid once.
 func TestEmptyFixturesOfAllKindsCanBeWritten(t *testing.T) {
 	for _, k := range builtin.Kinds() {
-		if !k.Serves("update") {
+		if !k.Serves("update") || gated.Unserved(k.GroupVersionResource()) {
 			continue
 		}
 		t.Run(k.APIVersion()+"/"+k.Name, func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/internal/gated"
 )
 
 // kindOf returns a served kind, and derives it first if necessary.
@@ -55,7 +56,8 @@ func (s *server) derive(gvk schema.GroupVersionKind) (*kind.Kind, error) {
 			stored = k.Stored()
 		}
 	}
-	if stored != nil && !isDerived(stored) { // Kubernetes or the CRD does not serve this version.
+	guessed, _ := meta.UnsafeGuessKindToResource(gvk)
+	if (stored != nil && !isDerived(stored)) || gated.Unserved(guessed) { // Kubernetes or the CRD does not serve this version.
 		return nil, &meta.NoKindMatchError{GroupKind: gvk.GroupKind(), SearchedVersions: []string{gvk.Version}}
 	}
 
