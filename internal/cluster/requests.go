@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi/problems"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
+	"github.com/keelson-dev/keelson/internal/unit/unitset"
 )
 
 // kindsWithSets returns the kind of the sets of each kind of units that has one.
@@ -77,8 +78,11 @@ func (c *Core) requestTroubles(ctx context.Context) map[adminapi.ProblemObject]p
 			continue
 		}
 		set, err := client.For(c.As("apiserver"), kind.Untyped(sets)).Get(ctx, key.Namespace, key.Name, client.Cached())
-		if apierrors.IsNotFound(err) {
-			c.agents.Evidence.Release(key) // reports can arrive after the deletion
+		isGone := apierrors.IsNotFound(err)
+		if isGone || (err == nil && unitset.Size(set) == 0) { // requests can fail after the controller has seen that
+			c.agents.Evidence.Release(key)
+		}
+		if isGone {
 			continue
 		}
 		requests := problems.SetRequests{Trouble: trouble}

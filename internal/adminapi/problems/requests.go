@@ -21,10 +21,14 @@ func judgeRequests(set adminapi.ProblemObject, t SetRequests) (all []finding) {
 		entry := fmt.Sprintf("%s (%d of %d)", describe(set), t.Recent.Bad(), t.Recent.Total())
 		failing := found(RequestsFailing, set, t.Recent.String())
 		if t.Stopped {
-			failing.Remedy = `its rollout has been stopped, so this should pass; "rollout status" shows whether the set has gone back`
+			failing.Remedy = `its rollout has been stopped, so this should pass with the next requests; ` +
+				`"rollout status" shows whether the set has gone back`
 		} else if t.Owner != "" { // it would restore the template after an undo
 			failing.Remedy = `read "logs" of the set's units, and repair what they depend on; if a rollout has caused it, ` +
 				"correct the template through " + t.Owner
+		}
+		if !t.Stopped {
+			failing.Remedy += "; the warning ends after successes, a completed rollout or scaling to 0, and not with the traffic"
 		}
 		all = append(all, failing.listed("sets that fail their requests", entry))
 	}

@@ -141,11 +141,13 @@ func TestAnOutageOfBatchesIsAProblemUntilSomethingEndsIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		hangs  bool
 		change func(*setSpec) // nil to send a batch that is served
+		late   bool           // further batches fail after the change
 	}{
 		"successes":              {},
 		"successes after a hang": {hangs: true},
 		"a rollout":              {change: func(spec *setSpec) { spec.Template.Spec.Ports = []agent.Port{{Name: "http"}, {Name: "b"}} }},
 		"no replicas":            {change: func(spec *setSpec) { spec.Replicas = new(int32(0)) }},
+		"no replicas, too late":  {change: func(spec *setSpec) { spec.Replicas = new(int32(0)) }, late: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inScene(t, func(s *scene) {
@@ -185,6 +187,13 @@ func TestAnOutageOfBatchesIsAProblemUntilSomethingEndsIt(t *testing.T) {
 					s.applySet(c.change)
 				} else {
 					sendBatch()
+				}
+				for i := 0; c.late && i < 3; i++ {
+					time.Sleep(15 * time.Second)
+					sendBatch()
+				}
+				if c.late {
+					time.Sleep(30 * time.Second)
 				}
 				s.await(time.Minute, func(l adminapi.ProblemList) bool { return !isFailing(l) })
 			})
