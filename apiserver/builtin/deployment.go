@@ -129,8 +129,11 @@ func scaleOf[T kind.Instance](read func(T) (want *int32, have int32, selector *m
 	return &kind.Scale{
 		Get: func(obj kind.Instance) autoscalingv1.Scale {
 			spec, status, selector := read(obj.(T))
+			if spec == nil { // a fixture has no defaults
+				spec = new(int32(1))
+			}
 			return autoscalingv1.Scale{
-				Spec:   autoscalingv1.ScaleSpec{Replicas: deref(spec)},
+				Spec:   autoscalingv1.ScaleSpec{Replicas: *spec},
 				Status: autoscalingv1.ScaleStatus{Replicas: status, Selector: selectorText(selector)},
 			}
 		},

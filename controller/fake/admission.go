@@ -38,7 +38,7 @@ func (r *rules) plugins(self api.Client) []admission.Plugin {
 	if !r.strict {
 		off = append(off, "Priority", "RuntimeClass", "PersistentVolumeClaimResize")                // They need a class to exist.
 		off = append(off, "TaintNodesByCondition", "StorageObjectInUseProtection", "ResourceQuota") // They need a controller.
-		plugins = append(plugins, admission.Plugin{Name: "NoPropagation", Mutate: dropPropagation})
+		plugins = append(plugins, admission.Plugin{Name: "Lenient", Mutate: dropPropagation, Validate: r.recordUID})
 	}
 	plugins = slices.DeleteFunc(plugins, func(p admission.Plugin) bool { return slices.Contains(off, p.Name) })
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"sync"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -15,6 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 
+	api "github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
 
@@ -126,10 +129,20 @@ func (c *fakeClient) DeleteAllOf(ctx context.Context, obj client.Object, opts ..
 
 	// For a kind with namespaces, a real server rejects a request that names none. The placeholder would hide that.
 	namespace := o.Namespace
-	if c.server.isUnscoped(k) {
-		namespace = c.namespaceOf(k, namespace)
+	if namespace == "" && c.server.isUnscoped(k) {
+		if namespaced, err := c.usesNamespaces(ctx, k); err != nil {
+			return err
+		} else if !namespaced {
+			namespace = noNamespace
+		}
 	}
 	return c.write(ctx, k, c.request(http.MethodDelete, k, namespace, o.AsListOptions()).Body(body), nil)
+}
+
+// usesNamespaces reports whether an object of a kind whose scope is not known has a namespace.
+func (c *fakeClient) usesNamespaces(ctx context.Context, k *kind.Kind) (bool, error) {
+	page, err := api.For(c.server.api.Client(user()), kind.Untyped(k)).List(ctx)
+	return slices.ContainsFunc(page.Items, func(obj kind.Instance) bool { return obj.GetNamespace() != noNamespace }), err
 }
 
 func (c *fakeClient) Status() client.SubResourceWriter { return c.SubResource("status") }

@@ -85,7 +85,10 @@ func (s *server) seed(ctx context.Context, fixture client.Object) error {
 		return err
 	}
 	isConverted := k.Hub != nil // The hooks of an update do not see the storage version, so they cannot add its defaults then.
-	if (s.rules.strict || isConverted) && k.Default != nil {
+	secret, isSecret := obj.(*corev1.Secret)
+	hasText := isSecret && len(secret.StringData) > 0 // It would overwrite the data of the first write.
+	needsDefaults := s.rules.strict || isConverted || hasText
+	if needsDefaults && k.Default != nil {
 		k.Default(obj)
 	}
 	s.nameless = s.nameless || obj.GetName() == ""

@@ -24,7 +24,7 @@ func TestFixturesAreStoredAsTheyAre(t *testing.T) {
 	fixtures := []client.Object{
 		first, second, &corev1.Pod{},
 		&corev1.Pod{Name: "Not_A_Name", Status: corev1.PodStatus{Phase: "Unheard"}},
-		&corev1.Secret{Namespace: "nowhere", Name: "a", StringData: map[string]string{"k": "v"}},
+		&corev1.Secret{Namespace: "nowhere", Name: "a", Data: map[string][]byte{"not a key": nil}},
 		&Site{
 			Name: "a", UID: "u", ResourceVersion: "5", Generation: 3, CreationTimestamp: past, DeletionTimestamp: &past,
 			Finalizers: []string{"hold"}, Status: SiteStatus{Phase: "Ready"},

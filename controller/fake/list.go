@@ -46,6 +46,9 @@ func (c *fakeClient) addIndex(i index) error {
 	return nil
 }
 
+// noContinue is the token of a list that an index has selected and a limit has cut short, as with a manager's cache.
+const noContinue = "continue-not-supported"
+
 // filter is a part of a selector that a manager's cache would evaluate, and the server cannot.
 type filter func(client.Object) bool
 
@@ -55,6 +58,9 @@ func (c *fakeClient) List(ctx context.Context, list client.ObjectList, opts ...c
 		return err
 	}
 	o := new(client.ListOptions).ApplyOptions(opts)
+	if o.Continue == noContinue {
+		return errors.New("continue list option is not supported by the cache")
+	}
 	filters, limit := c.takeFilters(k, o), int(o.Limit)
 	if len(filters) > 0 {
 		o.Limit = 0
@@ -75,8 +81,9 @@ func (c *fakeClient) List(ctx context.Context, list client.ObjectList, opts ...c
 	for _, matches := range filters {
 		items = slices.DeleteFunc(items, func(item runtime.Object) bool { return !matches(item.(client.Object)) })
 	}
-	if limit > 0 {
-		items = items[:min(limit, len(items))]
+	if limit > 0 && len(items) > limit {
+		items = items[:limit]
+		list.SetContinue(noContinue)
 	}
 	return meta.SetList(list, items)
 }

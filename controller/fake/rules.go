@@ -1,6 +1,7 @@
 package fake
 
 import (
+	"context"
 	"fmt"
 	"path"
 	"reflect"
@@ -13,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 )
@@ -86,7 +88,14 @@ func (r *rules) Amend(k *kind.Kind, obj, sent, old kind.Instance) {
 	if _, known := r.uids.Load(sent.GetUID()); old == nil && !known && sent.GetUID() != "" {
 		obj.SetUID(sent.GetUID())
 	}
-	r.uids.Store(obj.GetUID(), true)
+}
+
+// recordUID is an admission plugin's check of a valid write.
+func (r *rules) recordUID(_ context.Context, req *admission.Request) error {
+	if req.Object != nil && req.Subresource == "" && !req.DryRun {
+		r.uids.Store(req.Object.GetUID(), true)
+	}
+	return nil
 }
 
 // Unexcused drops the errors that are waived, that the stored object has too, and those about incomplete owner references.

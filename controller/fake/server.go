@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/hook"
@@ -95,6 +96,7 @@ func (s *server) start(ctx context.Context) error {
 	s.api, err = apiserver.New(st, apiserver.Config{
 		Kinds:             kinds,
 		Definitions:       &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: custom.Of, Same: custom.Same},
+		Authorizer:        authz.Masters(),
 		AdmissionFrom:     s.rules.plugins,
 		EventTTL:          -1, // The store expires no leases.
 		EmptyValuesDiffer: true,

@@ -70,6 +70,9 @@ func (s subresource) put(ctx context.Context, method string, obj, body client.Ob
 	if err != nil {
 		return err
 	}
+	if s.client.server.rules.strict && method == http.MethodPut {
+		defer keepTypeMeta(body)()
+	}
 	return s.client.write(ctx, k, s.request(method, k, obj, options).Body(data), body)
 }
 
@@ -86,6 +89,9 @@ func (s subresource) patch(ctx context.Context, obj, body client.Object, patch c
 	data, err := patch.Data(body)
 	if err != nil {
 		return err
+	}
+	if s.client.server.rules.strict || patch.Type() == types.ApplyPatchType { // The next apply of the object needs it.
+		defer keepTypeMeta(body)()
 	}
 	req := s.request(http.MethodPatch, k, obj, options).SetHeader("Content-Type", string(patch.Type()))
 	return s.client.write(ctx, k, req.Body(data), into)
@@ -110,4 +116,15 @@ func (s subresource) request(method string, k *kind.Kind, obj client.Object, opt
 		return req
 	}
 	return req.SubResource(s.name)
+}
+
+// keepTypeMeta returns a function that restores the TypeMeta of a typed object, as controller-runtime's client does after an update or a
+// patch. Its fake client clears that.
+func keepTypeMeta(obj client.Object) (restore func()) {
+	typeMeta, ok := obj.GetObjectKind().(*metav1.TypeMeta)
+	if !ok || typeMeta == nil || typeMeta.Kind == "" {
+		return func() {}
+	}
+	before := *typeMeta
+	return func() { *typeMeta = before }
 }
