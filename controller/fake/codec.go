@@ -1,6 +1,7 @@
 package fake
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -40,7 +41,7 @@ func encode(obj client.Object, gvk schema.GroupVersionKind, name string) ([]byte
 
 // receive sends a request and returns its response.
 func receive(ctx context.Context, req *rest.Request) (*unstructured.Unstructured, error) {
-	result := req.Do(ctx)
+	result := req.Do(cmp.Or(ctx, context.Background())) // The fake never uses it, so some tests pass nil.
 	if err := result.Error(); err != nil {
 		return nil, err
 	}

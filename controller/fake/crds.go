@@ -126,7 +126,7 @@ func parseCRD(document *yamlfile.Document) (*crd.CustomResourceDefinition, error
 	if header.APIVersion != k.APIVersion() {
 		return nil, fmt.Errorf("apiVersion is %q, want %s", header.APIVersion, k.APIVersion())
 	}
-	obj, err := k.DecodeJSON(data, false)
+	obj, err := k.DecodeJSON(data, true) // as kubectl does: a misspelled field would disable its rules
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,11 @@
 package fake_test
 
 import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -8,6 +13,7 @@ import (
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -90,4 +96,25 @@ func TestTheScaleOfAFixtureWithoutReplicasIsOne(t *testing.T) {
 	var scale autoscalingv1.Scale
 	require.NoError(t, builder(t, deployment()).Build().SubResource("scale").Get(t.Context(), deployment(), &scale))
 	require.EqualValues(t, 1, scale.Spec.Replicas)
+}
+
+func TestStrictRejectsAMisspelledKind(t *testing.T) {
+	const manifest = `{apiVersion: apps/v1, kind: Deploymnet, metadata: {name: a, namespace: default}}`
+	require.NoError(t, builder(t).Build().Create(t.Context(), object(t, manifest)))
+	require.True(t, meta.IsNoMatchError(builder(t).Strict().Build().Create(t.Context(), object(t, manifest))))
+	require.NoError(t, builder(t).Strict().Build().Create(t.Context(), site()))
+}
+
+func TestAMisspelledFieldOfACRDIsAnError(t *testing.T) {
+	good, err := os.ReadFile("testdata/crds/sites.yaml")
+	require.NoError(t, err)
+	file := filepath.Join(t.TempDir(), "crd.yaml")
+	require.NoError(t, os.WriteFile(file, bytes.Replace(good, []byte("-validations"), []byte("-validation"), 1), 0o600))
+	defer func() { require.Contains(t, fmt.Sprint(recover()), "x-kubernetes-validation") }()
+	builder(t).WithCRDs(file).Build()
+}
+
+func TestANilContextIsAccepted(t *testing.T) {
+	var ctx context.Context
+	require.NoError(t, builder(t).Build().Create(ctx, configMap("a")))
 }

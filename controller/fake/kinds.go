@@ -57,7 +57,8 @@ func (s *server) derive(gvk schema.GroupVersionKind) (*kind.Kind, error) {
 		}
 	}
 	guessed, _ := meta.UnsafeGuessKindToResource(gvk)
-	if (stored != nil && !isDerived(stored)) || gated.Unserved(guessed) { // Kubernetes or the CRD does not serve this version.
+	lacksVersion := stored != nil && !isDerived(stored) // Kubernetes or the CRD does not serve it.
+	if lacksVersion || gated.Unserved(guessed) || s.isUndeclared(gvk) {
 		return nil, &meta.NoKindMatchError{GroupKind: gvk.GroupKind(), SearchedVersions: []string{gvk.Version}}
 	}
 
@@ -74,6 +75,18 @@ func (s *server) derive(gvk schema.GroupVersionKind) (*kind.Kind, error) {
 		return nil, err
 	}
 	return t.Kind(), nil
+}
+
+// isUndeclared reports whether a strict server has to take a kind for a misspelling.
+func (s *server) isUndeclared(gvk schema.GroupVersionKind) bool {
+	if !s.rules.strict || isReview(gvk) || s.scheme.Recognizes(gvk) {
+		return false
+	}
+	if s.mapper == nil {
+		return true
+	}
+	_, err := s.mapper.RESTMapping(gvk.GroupKind(), gvk.Version)
+	return err != nil
 }
 
 func isDerived(k *kind.Kind) bool { return k.IsDynamic() && k.Custom == nil }
