@@ -32,7 +32,7 @@ type Verdict struct {
 	// stable unit to compare with.
 	Unserved bool
 
-	// Failing means that it is Unserved although it has had requests.
+	// Failing means that the Answer is NotYetKnown because the new template fails requests, and the stable one does not fail all of its own.
 	Failing bool
 
 	// Blameless means that the Answer is NotYetKnown only for lack of requests.
@@ -71,28 +71,30 @@ const (
 func (t *trial) judge(requestedAt, now time.Time) Verdict {
 	u, s := &t.updated, &t.stable
 	if t.tosses.worse() {
-		return Verdict{Answer: Worse, Text: comparison{updated: u.drawn, stable: s.drawn}.String()}
+		return Verdict{Answer: Worse, Text: t.drawn.String()}
 	}
 
+	doubt, doubted := t.doubt(now)
 	current := func(reportedAt time.Time) bool { return now.Sub(reportedAt) < ReportLag }
-	open, failed := current(u.openAt), u.all.Bad()+u.drawn.Bad() > 0
+	open := current(u.openAt)
+	failed := u.all.Bad()+t.drawn.updated.Failed > 0 || doubted
 	silence := now.Sub(requestedAt)
 	hasTraffic := silence < maxQuiet
-	falters := silence >= ReportLag+2*t.longestPause // longer than is usual, since each pause of the deadline begins it again
+	awaited := open || hasTraffic || u.all.Abandoned > 0 // a few of those show no fault, but time must not prove a template that hangs
+	falters := silence >= ReportLag+2*t.longestPause     // longer than is usual, since each pause of the deadline begins it again
 
 	all := comparison{updated: u.all, stable: s.all}
-	doubt, doubted := t.doubt(now)
 	v := Verdict{Answer: NotYetKnown, Text: all.String(), Recheck: time.Second}
 	switch {
 	case !u.hasServed && failed: // a pause in the traffic is no excuse
-		v.Unserved, v.Failing, v.Recheck = true, true, 0
-	case !u.hasServed && (open || hasTraffic):
+		v.Unserved, v.Failing, v.Text, v.Recheck = true, !s.hasCeased(), all.strict().String(), 0
+	case !u.hasServed && awaited:
 		v.Unserved, v.Text = true, "the set has traffic, and this template has yet to serve a request"
 		v.Blameless = !open && (s.all.Served < manyServed || falters)
 	case !u.hasServed:
 		return Verdict{}
 	case doubted: // only successes end that, which can take several batches
-		v.Text = doubt.String()
+		v.Text, v.Failing = doubt.String(), !s.hasCeased()
 		v.Blameless = hasTraffic && !current(requestedAt) && t.recovers()
 	case open && now.Sub(u.firstOpenAt) < longTime: // they may yet break or hang
 		v.Text += ", and others have yet to end"
@@ -112,6 +114,10 @@ func (c *comparison) add(other comparison) {
 	c.stable.Add(other.stable)
 }
 
+func (c comparison) strict() comparison {
+	return comparison{updated: c.updated.strict(), stable: c.stable.strict()}
+}
+
 func (c comparison) bad() int64 { return c.updated.Bad() + c.stable.Bad() }
 
 func (c comparison) String() string {
@@ -126,6 +132,16 @@ func (c comparison) String() string {
 func (c comparison) leans() bool {
 	a, b := float64(c.updated.Bad()), float64(c.stable.Bad())
 	return a-b > max(math.Sqrt(a+b), b/4)
+}
+
+// doubt returns the comparison in a form that leans, if it has one. A few clients may have changed their minds, so one that needs the
+// abandoned requests has to lean by leastBad.
+func (c comparison) doubt() (_ comparison, found bool) {
+	if c.leans() {
+		return c, true
+	}
+	c = c.strict()
+	return c, c.leans() && c.updated.Bad()-c.stable.Bad() >= leastBad
 }
 
 // tosses weighs the bad drawn requests of a rollout. The zero value has none.

@@ -71,6 +71,7 @@ func TestVerdicts(t *testing.T) {
 	burst, calm := drawn(counts(500, 1000), counts(0, 1000)), drawn(counts(0, 9), counts(0, 9))
 	few, oldOnly, left := drawn(counts(0, 1), counts(0, 1)), drawn(Counts{}, counts(0, 99)), drawn(Counts{Abandoned: 9}, counts(0, 9))
 	alone := undrawn(counts(1, 1), Counts{})
+	mostLeft, halfLeft := drawn(Counts{Served: 1, Abandoned: 50}, counts(0, 51)), Counts{Served: 9, Abandoned: 9}
 	slow, stuck := Row{Unanswered: longTime - 1}, Row{Unanswered: longTime}
 	stream := func(d time.Duration) SetReport { return SetReport{Rows: []Row{{Template: "new", Streaming: d}}} }
 	for name, c := range map[string]struct {
@@ -106,7 +107,12 @@ func TestVerdicts(t *testing.T) {
 		"one is abandoned":     {reports: times(1, drawn(Counts{Abandoned: 1}, counts(0, 1))), now: NotYetKnown, later: NotYetKnown},
 		"all are abandoned":    {reports: times(3, left), now: Worse, later: Worse},
 		"abandoned at last":    {reports: append(times(3, calm), times(3, left)...), now: Worse, later: Worse},
-		"abandoned and served": {reports: times(9, drawn(Counts{Served: 1, Abandoned: 9}, counts(0, 9))), now: AsGood, later: AsGood},
+		"abandoned and served": {reports: times(60, mostLeft), now: NotYetKnown, later: NotYetKnown},
+		"half are abandoned":   {reports: times(9, drawn(halfLeft, halfLeft)), now: AsGood, later: AsGood},
+		"half, and undrawn":    {reports: times(9, undrawn(halfLeft, Counts{})), now: AsGood, later: AsGood},
+		"four are abandoned":   {reports: reports{calm, drawn(Counts{Abandoned: 4}, Counts{})}, now: AsGood, later: AsGood},
+		"five are abandoned":   {reports: reports{calm, undrawn(Counts{Abandoned: 5}, Counts{})}, now: NotYetKnown, later: NotYetKnown},
+		"the old is abandoned": {reports: times(1, drawn(counts(2, 9), halfLeft)), now: NotYetKnown, later: NotYetKnown},
 		"abandoned alike": {
 			reports: times(9, drawn(Counts{Abandoned: 9}, Counts{Served: 1, Abandoned: 9})), now: NotYetKnown, later: NotYetKnown,
 		},
@@ -125,6 +131,63 @@ func TestVerdicts(t *testing.T) {
 		require.Equal(t, c.now, f.verdict("1").Answer, name)
 		f.now = f.now.Add(10 * time.Minute)
 		require.Equal(t, c.later, f.verdict("1").Answer, name)
+	}
+}
+
+func TestDrawnSuccessesDoNotHideUndrawnFailures(t *testing.T) {
+	few, many := drawn(counts(0, 1), counts(0, 1)), drawn(counts(0, 30), counts(0, 30))
+	batch := undrawn(counts(28, 30), Counts{})
+	for name, reports := range map[string][]SetReport{
+		"before":       append([]SetReport{few}, slices.Repeat([]SetReport{batch}, 9)...),
+		"many before":  {many, batch},
+		"of the old":   {many, batch, drawn(Counts{}, counts(0, 1))},
+		"after":        {batch, few},
+		"in one batch": {{Rows: slices.Concat(batch.Rows, few.Rows)}},
+	} {
+		f := newFixture()
+		for _, report := range reports {
+			f.now = f.now.Add(time.Minute)
+			f.send(report)
+		}
+		require.Equal(t, NotYetKnown, f.verdict("1").Answer, name)
+	}
+}
+
+func TestWhoIsToBlameForAWait(t *testing.T) {
+	type reports = []SetReport
+	calm, outage := drawn(counts(0, 9), counts(0, 9)), drawn(counts(3, 3), counts(7, 7))
+	for name, c := range map[string]struct {
+		reports            reports
+		failing, blameless bool
+		text               string
+	}{
+		"it fails all":        {reports: reports{drawn(counts(3, 3), counts(0, 7))}, failing: true, text: "3 of 3"},
+		"it fails some":       {reports: reports{drawn(counts(3, 7), counts(0, 7))}, failing: true, text: "3 of 7"},
+		"the old fails one":   {reports: reports{drawn(counts(3, 3), counts(1, 1))}, failing: true, text: "against 1 of 1"},
+		"the old is slow":     {reports: reports{drawn(counts(2, 9), Counts{Served: 8, Abandoned: 1})}, failing: true, text: "against 0 of 8"},
+		"both fail all":       {reports: reports{outage}, text: "against 7 of 7"},
+		"the old has ceased":  {reports: reports{drawn(Counts{}, counts(0, 9)), outage}, text: "3 of 3"},
+		"both have ceased":    {reports: reports{calm, outage}, text: "3 of 3"},
+		"the old has resumed": {reports: reports{outage, drawn(counts(3, 3), counts(0, 3))}, failing: true, text: "6 of 6"},
+		"four are abandoned":  {reports: reports{drawn(Counts{Abandoned: 4}, counts(0, 4))}, blameless: true, text: "yet to serve"},
+		"five are abandoned":  {reports: reports{drawn(Counts{Abandoned: 5}, counts(0, 5))}, failing: true, text: "5 of 5"},
+		"most are abandoned": {
+			reports: reports{drawn(Counts{Served: 1, Abandoned: 50}, counts(0, 51))}, failing: true,
+			text: "50 of 51 requests failed, against 0 of 51 (50 got no response in time)",
+		},
+	} {
+		f := newFixture()
+		for _, report := range c.reports {
+			f.send(report)
+		}
+		for _, silence := range []time.Duration{time.Minute, time.Hour} {
+			f.now = f.now.Add(silence)
+			v := f.verdict("1")
+			require.Equal(t, NotYetKnown, v.Answer, name)
+			require.Equal(t, c.failing, v.Failing, name)
+			require.Equal(t, c.blameless, v.Blameless, name)
+			require.Contains(t, v.Text, c.text, name)
+		}
 	}
 }
 

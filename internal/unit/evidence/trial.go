@@ -20,6 +20,7 @@ type trial struct {
 	Rollout
 	began           time.Time
 	updated, stable arm
+	drawn           comparison // as they have counted for the tosses
 	tosses          tosses
 	verdict         Verdict // the latest that the controller has been given, or told of
 
@@ -32,7 +33,8 @@ type trial struct {
 
 // arm has the requests for one template of a trial.
 type arm struct {
-	all, drawn Counts
+	all      Counts
+	unserved Counts // since the latest report in which it has served a request
 
 	hasServed bool // a request, or a response has lasted for longTime
 
@@ -48,9 +50,6 @@ func (t *trial) add(rows []Row, now time.Time) {
 	isEarly := func(r Row) bool { return min(r.Age, longTime) > now.Sub(t.began) }
 	drawnEarly := slices.ContainsFunc(rows, func(r Row) bool { return isDrawn(r) && isEarly(r) }) // one side alone would be biased
 
-	// Abandoned requests are bad if the new template has served nothing beside them. That holds for both templates, so the tosses stay fair.
-	serves := slices.ContainsFunc(rows, func(r Row) bool { return r.Template == t.Updated && r.Served > 0 })
-
 	var all, drawn comparison
 	for _, r := range rows {
 		a, allOfSide, drawnOfSide := &t.stable, &all.stable, &drawn.stable
@@ -62,37 +61,58 @@ func (t *trial) add(rows []Row, now time.Time) {
 		if r.Against == "" {
 			a.noteOpen(r, now)
 		}
-		if !serves {
-			r.Counts = r.strict()
-		}
 		switch {
 		case r.Against == "" && !isEarly(r):
-			a.all.Add(r.Counts)
 			allOfSide.Add(r.Counts)
-			a.hasServed = a.hasServed || r.Served > 0
 		case isDrawn(r) && !drawnEarly:
-			a.drawn.Add(r.Counts)
 			drawnOfSide.Add(r.Counts)
 		}
 	}
+	t.updated.add(all.updated)
+	t.stable.add(all.stable)
 	t.weigh(all.updated, drawn, now)
 }
 
 // weigh adds the results of one report to the tosses and to the recent requests.
 func (t *trial) weigh(updated Counts, drawn comparison, now time.Time) {
-	if drawn.bad() > 0 {
-		if _, earlier := t.recent.held(forgetAfter, now).sum(); earlier.bad() == 0 {
+	// Abandoned requests are bad if the new template has served nothing beside them. That holds for both templates, so the tosses stay
+	// fair. Otherwise they matter only among the drawn ones, where the stable template shows how many are usual.
+	tossed := drawn
+	if updated.Served+drawn.updated.Served == 0 {
+		tossed = drawn.strict()
+	} else {
+		updated.Abandoned = 0
+	}
+	t.drawn.add(tossed)
+
+	if tossed.bad() > 0 {
+		if !slices.ContainsFunc(t.recent.held(forgetAfter, now), func(s timeSlice) bool { return s.tossed }) {
 			t.tosses = tosses{}
 		}
-		t.tosses.add(drawn, now)
+		t.tosses.add(tossed, now)
 	}
 
-	if updated.Total()+drawn.bad() > 0 || len(t.recent) == 0 {
+	if updated.strict().Total()+tossed.bad() > 0 || len(t.recent) == 0 {
 		t.recent.current(now)
 	}
 	latest := &t.recent[len(t.recent)-1]
 	latest.Add(updated)
 	latest.drawn.add(drawn)
+	latest.tossed = latest.tossed || tossed.bad() > 0
+}
+
+func (a *arm) add(c Counts) {
+	a.all.Add(c)
+	a.unserved.Add(c)
+	if c.Served > 0 {
+		a.hasServed, a.unserved = true, Counts{}
+	}
+}
+
+// hasCeased reports whether the template has served none of its latest requests, and those are enough for a doubt.
+func (a *arm) hasCeased() bool {
+	_, found := comparison{updated: a.unserved}.doubt()
+	return found
 }
 
 func (a *arm) noteOpen(r Row, now time.Time) {
@@ -107,22 +127,26 @@ func (a *arm) noteOpen(r Row, now time.Time) {
 
 // doubt returns recent requests that speak against the new template, if there are any.
 func (t *trial) doubt(now time.Time) (_ comparison, found bool) {
-	all, c := t.recent.held(recentTime, now).sum()
-	if c == (comparison{}) { // the stable units may have yet to wake
-		c.updated = all
-	}
-	if c.leans() {
-		return c, true
+	recent := t.recent.held(recentTime, now)
+	all, drawn := recent.sum()
+
+	// Nothing is drawn while the stable units sleep or are busy. A few drawn successes do not make up for what has failed meanwhile.
+	undrawn, _ := recent.since(func(s timeSlice) bool { return s.drawn.updated != Counts{} }).sum()
+	if drawn.stable.Bad() == 0 && drawn.updated.Total() < all.Bad() {
+		undrawn = all
 	}
 
-	// With little traffic, the drawn requests may all be from before the template stopped serving.
-	unserved, _ := t.recent.sinceServed().sum()
-	c = comparison{updated: unserved}
-	return c, c.leans()
+	for _, c := range []comparison{drawn, {updated: undrawn}, {updated: t.updated.unserved}} {
+		if doubt, found := c.doubt(); found {
+			return doubt, true
+		}
+	}
+	return comparison{}, false
 }
 
 // recovers reports whether the new template has served its latest requests.
 func (t *trial) recovers() bool {
 	latest := t.recent[len(t.recent)-1]
-	return latest.Served > 0 && latest.Bad()+latest.drawn.updated.Bad() == 0
+	_, doubted := latest.drawn.doubt()
+	return latest.Served > 0 && latest.Bad()+latest.drawn.updated.Bad() == 0 && !doubted
 }

@@ -21,6 +21,7 @@ type timeSlice struct {
 	Counts
 
 	drawn    comparison // only in a trial
+	tossed   bool       // some of those have counted as tosses
 	released bool       // see Store.Release
 }
 
@@ -64,10 +65,10 @@ func (w window) held(d time.Duration, now time.Time) window {
 	return w
 }
 
-// sinceServed returns the periods after the latest in which a request was served.
-func (w window) sinceServed() window {
+// since returns the periods after the latest that matches.
+func (w window) since(matches func(timeSlice) bool) window {
 	for i, s := range slices.Backward(w) {
-		if s.Served > 0 {
+		if matches(s) {
 			return w[i+1:]
 		}
 	}
