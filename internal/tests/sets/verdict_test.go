@@ -32,6 +32,7 @@ type site struct {
 	*farm
 	agents map[string]*agenttest.Agent
 	flaky  atomic.Bool // every version fails one request in three
+	outage atomic.Bool // every version fails all requests
 	pause  atomic.Bool // no requests are sent
 	broken atomic.Bool
 	failed atomic.Int32
@@ -72,7 +73,8 @@ func (s *site) serve(ctx context.Context, task *agent.Task[*server]) error {
 		if v == "mute" {
 			<-r.Context().Done()
 		}
-		broken := v == "500" || (v == "late" && s.broken.Load())
+		late := v == "late" && s.broken.Load()
+		broken := v == "500" || late || s.outage.Load()
 		if broken || (s.flaky.Load() && requests.Add(1)%3 == 0) {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
@@ -139,12 +141,28 @@ func (s *site) requireWorse() {
 
 func TestTheOnlyUnitIsNamedForFailingItsRequests(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
-		s := newSite(f, setSpec{MaxSurge: amount("0"), MaxUnavailable: amount("1")}, agent.Needs{})
+		s := newSite(f, setSpec{MaxSurge: amount("0"), MaxUnavailable: amount("1"), ProgressDeadlineSeconds: 40}, agent.Needs{})
 		f.roll("500")
 		f.Advance(30 * time.Second)
 		require.Positive(t, s.failed.Load())
-		const want = `this template has failed all of its requests: see "explain" and "logs", and then run "rollout undo fleet/web -n default"`
+		const undo = `run "rollout undo fleet/web -n default"`
+		const want = `this template has failed all of its requests: see "explain fleet/web -n default" and "logs", and then ` + undo
 		require.Contains(t, message(f.set(), "Progressing"), want)
+
+		stalled := message(f.awaitOutcome(), "Stalled")
+		require.Contains(t, stalled, undo+`, or overrule this with "rollout continue fleet/web -n default"`)
+	})
+}
+
+func TestAnOutageOfBothTemplatesIsNoReasonToUndo(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		s := newSite(f, setSpec{ProgressDeadlineSeconds: 40}, agent.Needs{})
+		s.outage.Store(true)
+		f.roll("2")
+		f.Advance(30 * time.Second)
+		const overrule = `run "rollout continue fleet/web -n default"`
+		require.Contains(t, message(f.set(), "Progressing"), `see "explain fleet/web -n default" before you `+overrule)
+		require.Contains(t, message(f.awaitOutcome(), "Stalled"), "to proceed without that evidence, "+overrule)
 	})
 }
 

@@ -190,16 +190,20 @@ func (r *report) drainAdvanced() bool {
 }
 
 func (r *report) describeRequests() string {
+	explain := r.command("explain") // that of an owner would only repeat this message
+	beforeOverruling := fmt.Sprintf("see %s before you run %s", explain, r.overrule())
 	switch {
 	case r.verdict != awaitsRequests || r.untried: // until a unit is available, overruling would change nothing
+	case r.late && r.requests.Failing:
+		return fmt.Sprintf("%s: %s, or overrule this with %s", r.requests.Text, r.adviseUndo(), r.overrule())
 	case r.late && r.requests.Text != "":
 		return fmt.Sprintf("%s: to proceed without that evidence, run %s", r.requests.Text, r.overrule())
-	case r.requests.Failing:
-		return `this template has failed all of its requests: see "explain" and "logs", and then ` + r.adviseUndo()
+	case r.requests.Failing && r.requests.Unserved:
+		return fmt.Sprintf(`this template has failed all of its requests: see %s and "logs", and then %s`, explain, r.adviseUndo())
 	case r.retainsUnits():
-		return `the old units stay until requests show that this template is as good: see "explain" before you run ` + r.overrule()
+		return "the old units stay until requests show that this template is as good: " + beforeOverruling
 	case r.requests.Unserved:
-		return `the set has traffic, and this template has yet to serve a request: see "explain" before you run ` + r.overrule()
+		return "the set has traffic, and this template has yet to serve a request: " + beforeOverruling
 	}
 	return ""
 }
