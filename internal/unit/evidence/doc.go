@@ -4,7 +4,7 @@
 // The controller of the sets asks the store for a Verdict on a rollout, and the list of problems asks it what is failing.
 //
 // A request is counted once, when it ends. Until then it is open. It is bad if it has failed or hung, for any client. One that its
-// client abandons at once is not served, and is bad where no other is. Clearly more of those than the stable template has make a rollout wait.
+// client abandons at once is not served, and is bad where no other is.
 //
 // Silence forgets nothing: a failure stays recent until successes have followed it, however long that takes. window.go keeps that rule.
 //

@@ -72,6 +72,7 @@ func TestVerdicts(t *testing.T) {
 	few, oldOnly, left := drawn(counts(0, 1), counts(0, 1)), drawn(Counts{}, counts(0, 99)), drawn(Counts{Abandoned: 9}, counts(0, 9))
 	alone := undrawn(counts(1, 1), Counts{})
 	mostLeft, halfLeft := drawn(Counts{Served: 1, Abandoned: 50}, counts(0, 51)), Counts{Served: 9, Abandoned: 9}
+	overload := SetReport{Rows: slices.Concat(undrawn(counts(4, 12), counts(12, 36)).Rows, few.Rows)}
 	slow, stuck := Row{Unanswered: longTime - 1}, Row{Unanswered: longTime}
 	stream := func(d time.Duration) SetReport { return SetReport{Rows: []Row{{Template: "new", Streaming: d}}} }
 	for name, c := range map[string]struct {
@@ -112,6 +113,7 @@ func TestVerdicts(t *testing.T) {
 		"half, and undrawn":    {reports: times(9, undrawn(halfLeft, Counts{})), now: AsGood, later: AsGood},
 		"four are abandoned":   {reports: reports{calm, drawn(Counts{Abandoned: 4}, Counts{})}, now: AsGood, later: AsGood},
 		"five are abandoned":   {reports: reports{calm, undrawn(Counts{Abandoned: 5}, Counts{})}, now: NotYetKnown, later: NotYetKnown},
+		"both are overloaded":  {reports: times(9, overload), now: AsGood, later: AsGood},
 		"the old is abandoned": {reports: times(1, drawn(counts(2, 9), halfLeft)), now: NotYetKnown, later: NotYetKnown},
 		"abandoned alike": {
 			reports: times(9, drawn(Counts{Abandoned: 9}, Counts{Served: 1, Abandoned: 9})), now: NotYetKnown, later: NotYetKnown,
@@ -164,13 +166,15 @@ func TestWhoIsToBlameForAWait(t *testing.T) {
 		"it fails all":        {reports: reports{drawn(counts(3, 3), counts(0, 7))}, failing: true, text: "3 of 3"},
 		"it fails some":       {reports: reports{drawn(counts(3, 7), counts(0, 7))}, failing: true, text: "3 of 7"},
 		"the old fails one":   {reports: reports{drawn(counts(3, 3), counts(1, 1))}, failing: true, text: "against 1 of 1"},
-		"the old is slow":     {reports: reports{drawn(counts(2, 9), Counts{Served: 8, Abandoned: 1})}, failing: true, text: "against 0 of 8"},
 		"both fail all":       {reports: reports{outage}, text: "against 7 of 7"},
 		"the old has ceased":  {reports: reports{drawn(Counts{}, counts(0, 9)), outage}, text: "3 of 3"},
 		"both have ceased":    {reports: reports{calm, outage}, text: "3 of 3"},
 		"the old has resumed": {reports: reports{outage, drawn(counts(3, 3), counts(0, 3))}, failing: true, text: "6 of 6"},
 		"four are abandoned":  {reports: reports{drawn(Counts{Abandoned: 4}, counts(0, 4))}, blameless: true, text: "yet to serve"},
 		"five are abandoned":  {reports: reports{drawn(Counts{Abandoned: 5}, counts(0, 5))}, failing: true, text: "5 of 5"},
+		"some leave the old": {
+			reports: reports{drawn(counts(2, 9), Counts{Served: 5, Abandoned: 4})}, failing: true, text: "against 0 of 5",
+		},
 		"most are abandoned": {
 			reports: reports{drawn(Counts{Served: 1, Abandoned: 50}, counts(0, 51))}, failing: true,
 			text: "50 of 51 requests failed, against 0 of 51 (50 got no response in time)",

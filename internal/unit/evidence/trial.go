@@ -130,9 +130,10 @@ func (t *trial) doubt(now time.Time) (_ comparison, found bool) {
 	recent := t.recent.held(recentTime, now)
 	all, drawn := recent.sum()
 
-	// Nothing is drawn while the stable units sleep or are busy. A few drawn successes do not make up for what has failed meanwhile.
+	// Nothing is drawn while the stable units sleep or are busy. A few drawn successes do not make up for what has failed meanwhile, unless
+	// the stable template fails requests too, as in an overload.
 	undrawn, _ := recent.since(func(s timeSlice) bool { return s.drawn.updated != Counts{} }).sum()
-	if drawn.stable.Bad() == 0 && drawn.updated.Total() < all.Bad() {
+	if t.stable.all.Bad() == 0 && drawn.updated.Total() < all.Bad() {
 		undrawn = all
 	}
 
