@@ -370,6 +370,16 @@ func TestWhatEndsTheProblemOfASilentSet(t *testing.T) {
 	}
 }
 
+func TestAFewSuccessesDoNotHideAbandonedRequests(t *testing.T) {
+	for counts, want := range map[Counts]bool{{Served: 10, Abandoned: 90}: true, {Served: 50, Abandoned: 50}: false} {
+		f := newFixture()
+		for range 3 {
+			f.send(undrawn(Counts{}, counts))
+		}
+		require.Equal(t, want, f.Troubles(f.now)[setKey].Failing, "%+v", counts)
+	}
+}
+
 func TestAbandonedRequestsAreNeitherServedNorAProblemBesideServedOnes(t *testing.T) {
 	f := newFixture()
 	f.Forget(setKey)

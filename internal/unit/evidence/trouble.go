@@ -105,8 +105,8 @@ func (w window) survey(now time.Time) (r Recent) {
 			break
 		}
 
-		// Clients that all leave early have not changed their minds.
-		if r.Served+s.Served == 0 {
+		// If most clients leave early, and still do, they have not changed their minds.
+		if s.Abandoned > s.Served && r.Served <= r.Bad() {
 			s.Counts = s.strict()
 		}
 		bad := s.Bad() > 0
