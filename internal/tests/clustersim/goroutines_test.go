@@ -93,6 +93,8 @@ func (s *simulation) allowance(name string, baseline int) int {
 		return len(s.planes()) // a member with a peer listener of its own has one only if its start had to wait
 	case strings.HasSuffix(name, "store.(*member).discover"):
 		return len(s.planes()) // a member that has just joined is still searching, and so has another name in the baseline
+	case strings.Contains(name, "storechange.After"):
+		return 13 * len(s.planes()) // one for each prefix that a resting loop waits for; the loops have yet to rest in the baseline
 	case strings.HasSuffix(name, "controller.(*Recorder).Run"):
 		return 2 * baseline // a controller gets a second event recorder when a reconcile first fails
 	}

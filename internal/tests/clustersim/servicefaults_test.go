@@ -198,10 +198,8 @@ func (s *service) giveUpUnownedData(a *app) {
 func (s *service) restoreAfterRollout() {
 	s.takeBackup()
 	backedUp := s.record.find(func(in *instance) bool { return in.stopped.Load() == nil })
-	s.quiet.Store(true) // it saves CPU time
 	s.release(1, "")
 	s.settle(progressCheck)
-	s.quiet.Store(false)
 	silent := s.rand.IntN(3) == 0
 	stranded := map[*app]int{} // units that the backup binds to the silent machine, and that nothing may replace
 	if silent {

@@ -111,7 +111,10 @@ func TestRemedies(t *testing.T) {
 				require.False(s.t, p.Since.IsZero() || p.Since.After(time.Now()), p.Since)
 				remedy()
 				limit := 5 * time.Minute
-				if row.cause == problems.CrashLoop {
+				if row.cause != problems.CrashLoop {
+					s.await(limit, func(l adminapi.ProblemList) bool { return find(l.Current, row.cause) == nil })
+				}
+				if find(s.list().Current, problems.CrashLoop) != nil { // a set whose units have failed has that too
 					limit += 10 * time.Minute
 				}
 				s.await(limit, func(l adminapi.ProblemList) bool { return l.Healthy() && find(l.Current, row.cause) == nil })
