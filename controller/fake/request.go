@@ -35,7 +35,8 @@ func (c *fakeClient) kindOf(obj runtime.Object) (*kind.Kind, error) {
 
 // namespaceOf returns the server's namespace for an object.
 func (c *fakeClient) namespaceOf(k *kind.Kind, namespace string) string {
-	if mayLack := !c.server.rules.strict || c.server.isUnscoped(k); mayLack && namespace == "" {
+	mayLack := !c.server.rules.strict || c.server.isUnscoped(k)
+	if mayLack && namespace == "" {
 		return noNamespace
 	}
 	return namespace

@@ -424,7 +424,10 @@ var rules = []rule{
 	{"controller/controllertest/internal/source", nil, "it reads Go files, and knows nothing of the API"},
 	{"controller/controllertest/internal/tempdirs", nil, "it only calls package testing"},
 	{"controller/controllertest/internal/vary", []string{"apiserver/kind", "apiserver/openapi"}, "a pure function of a schema"},
-	{"controller/internal/gated", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/expr", "internal/kubernetes/device", "internal/kubernetes/featuregates"}, "it wraps the strategies of any kinds"},
+	{"controller/internal/gated", []string{
+		"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/expr", "internal/kubernetes/device",
+		"internal/kubernetes/featuregates",
+	}, "it wraps the strategies of any kinds"},
 	{"controller/controllertest/internal/runaway", []string{"apiserver/kind", "apiserver/client", "apiserver/admission"}, "an admission plugin for control planes in tests"},
 	{"apiserver/aggregation", []string{
 		"internal/conn/forwarding", "internal/conn/linger", "apiserver/internal/protobuf", "apiserver/kind", "apiserver/client",
@@ -485,31 +488,4 @@ var rules = []rule{
 		"container", "gateway", "", "agent", "app", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...",
 		"apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "reconcile/...", "examples/...",
 	}, "examples use only what users can"},
-}
-
-// nowhere lists modules that must not be imported at all: Keelson replaces them.
-var nowhere = []string{"k8s.io/apiserver", "k8s.io/kubernetes", "k8s.io/kubectl", "go.etcd.io/etcd/client", "go.etcd.io/etcd/server"}
-
-// leaves lists heavy modules and the only packages that may import them.
-var leaves = map[string][]string{
-	"github.com/hashicorp/raft":              {"store"},
-	"go.etcd.io/bbolt":                       {"store"},
-	"go.etcd.io/etcd/api":                    {"store/etcdapi", "controller/controllertest/assets"},
-	"google.golang.org/grpc":                 {"store/etcdapi", "runtime", "kubelet", "controller/volumedriver", "internal/kubernetes/csivolume", "controller/controllertest/assets", "container"},
-	"github.com/container-storage-interface": {"kubelet", "controller/volumedriver", "internal/kubernetes/csivolume"},
-	"k8s.io/client-go":                       {"controller/controllertest/managertest", "apiserver/client/restconfig", "controller/fake"},
-	"k8s.io/cri-api":                         {"runtime", "kubelet", "", "container", "internal/image", "internal/unit/confinement"},
-	"k8s.io/streaming":                       {"kubelet/streaming"},
-	"github.com/moby/spdystream":             {"internal/conn/spdyclient"},
-	"github.com/godbus/dbus":                 {"kubelet/internal/logind"},
-	"github.com/spf13":                       {"cli"},
-	"github.com/miekg/dns":                   {"proxy/dns"},
-	"sigs.k8s.io/knftables":                  {"proxy/nftables", "proxy/networkpolicy", "kubelet/podnetwork"},
-	"github.com/coreos/go-iptables":          {"proxy/iptables", "kubelet/podnetwork"},
-	"github.com/moby/ipvs":                   {"proxy/ipvs"},
-	"github.com/vishvananda/netlink":         {"proxy/ipvs", "proxy/nftables", "proxy/conntrack", "kubelet/podnetwork"},
-	"github.com/coreos/go-oidc":              {"apiserver/authn/oidc"},
-	"github.com/go-jose/go-jose":             {"apiserver/authn", "internal/cluster/agents/unittoken", "internal/certs/logintoken"},
-	"github.com/google/cel-go":               {"apiserver/expr", "internal/kubernetes/device", "apiserver/crd", "apiserver/admission/review", "apiserver/admission/policy", "controller/controllertest/assets/internal/authnconfig"},
-	"k8s.io/kube-openapi":                    {"apiserver/expr", "apiserver/openapi", "apiserver/wire", "apiserver/internal/fieldmanager", "apiserver/crd", "apiserver/admission/policy"},
 }

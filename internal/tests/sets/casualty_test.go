@@ -354,7 +354,8 @@ func testSetInAnOutage(t *testing.T, spec setSpec) {
 			q := newQuorumInOutage(f, spec)
 			f.roll("hangs")
 			f.Advance(140 * time.Second)
-			require.Contains(t, message(f.set(), "Progressing"), `once that has lasted 2m30s, or you run "rollout continue fleet/web -n default"`)
+			const advice = `once that has lasted 2m30s, or you run "rollout continue fleet/web -n default"`
+			require.Contains(t, message(f.set(), "Progressing"), advice)
 			q.outage.Store(false)
 			f.await("ProgressDeadlineExceeded")
 			require.Equal(t, 2, f.serving("1"))

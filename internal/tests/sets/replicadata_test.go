@@ -86,7 +86,9 @@ func withStoredSet(t *testing.T, test func(*testing.T, *storedSet)) {
 		}}
 	}
 	inFarm(t, func(t *testing.T, f *farm) {
-		s := &storedSet{farm: f, agents: map[string]*agenttest.Agent{}, crash: make(chan struct{}), hidden: &admits, dirs: map[string]bool{}}
+		s := &storedSet{
+			farm: f, agents: map[string]*agenttest.Agent{}, crash: make(chan struct{}), hidden: &admits, dirs: map[string]bool{},
+		}
 		for _, name := range []string{"a", "b", "c"} {
 			s.agents[name] = f.addHostThatRuns(name, 4, s.run)
 		}

@@ -183,7 +183,8 @@ func TestWaysOutOfASilence(t *testing.T) {
 				silent := d.switchOffUpdated()
 				f.Advance(7 * time.Second)
 				require.Equal(t, 5, f.serving("1"))
-				require.Regexp(t, silent+` has stopped responding.*"rollout continue fleet/web -n default"`, message(f.set(), "Progressing"))
+				const advice = ` has stopped responding.*"rollout continue fleet/web -n default"`
+				require.Regexp(t, silent+advice, message(f.set(), "Progressing"))
 				follow(d, silent)
 				f.Advance(30 * time.Second)
 				require.EqualValues(t, 2, f.set().Status.StableRevision, message(f.set(), "Progressing"))

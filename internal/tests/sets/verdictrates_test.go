@@ -133,7 +133,10 @@ var verdictCases = []verdictCase{
 	{name: "dependency", leastRate: 1, good: true, missesPer100: 1, fails: func(q *trialRequest) bool { return q.inOutage }},
 	{name: "good, batches", batches: true, good: true, missesPer100: 1},
 	{name: "cold, batches", batches: true, good: true, missesPer100: 1, adjust: beColdInABatch, fails: isCold},
-	{name: "good, 100 ms", leastRate: 1, mostRate: 30, good: true, missesPer100: 1, adjust: beImpatient, fails: isSlowRoute, how: byHanging},
+	{
+		name: "good, 100 ms", leastRate: 1, mostRate: 30, good: true, missesPer100: 1,
+		adjust: beImpatient, fails: isSlowRoute, how: byHanging,
+	},
 	{name: "good, both", batches: true, good: true, missesPer100: 1, adjust: beImpatient, fails: isSlowRoute, how: byHanging},
 	{name: "good", leastRate: 1, good: true, timely: true},
 	{name: "no traffic", good: true, timely: true},

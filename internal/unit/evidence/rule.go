@@ -32,7 +32,7 @@ type Verdict struct {
 	// stable unit to compare with.
 	Unserved bool
 
-	// Failing means that the Answer is NotYetKnown because the new template fails requests, and the stable one does not fail all of its own.
+	// Failing means that the Answer is NotYetKnown because the new template fails requests, unless the stable one fails all of its own.
 	Failing bool
 
 	// Blameless means that the Answer is NotYetKnown only for lack of requests.
@@ -60,7 +60,7 @@ const (
 	// longTime is how long a rollout waits to see how open requests end. A response that has lasted so long may never end.
 	longTime = time.Minute
 
-	// So many served requests are no coincidence. They show that earlier failures are over, or that a template that got none is passed over.
+	// So many served requests are no coincidence. They show that failures are over, or that a template that got none is passed over.
 	manyServed = 32
 
 	// A set has traffic until maxQuiet after its latest request. Nothing tells the end of the traffic from the pause after a batch.
