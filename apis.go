@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster"
+	"github.com/keelson-dev/keelson/internal/plane"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -40,9 +40,9 @@ func inGroup(group string, resources ...string) []string {
 }
 
 // builtins describes Kubernetes to the shared implementation.
-func (c *Config) builtins() cluster.Builtins {
+func (c *Config) builtins() plane.Builtins {
 	kinds := builtin.KindsWith(builtin.Options{EmbeddedNetwork: c.EmbeddedNetwork})
-	b := cluster.Builtins{Kinds: append(kinds, crd.Type().Kind(), aggregation.Type().Kind())}
+	b := plane.Builtins{Kinds: append(kinds, crd.Type().Kind(), aggregation.Type().Kind())}
 	if c.EmbeddedNetwork {
 		b.Standalone = errEmbeddedNetwork
 	}

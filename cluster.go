@@ -21,9 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/usage"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/kubernetes/embeddednet"
+	"github.com/keelson-dev/keelson/internal/plane"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/proxy/dns"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -66,7 +66,7 @@ type privateCluster = private.Fields[struct {
 // coreOf returns the implementation. No field or method names its type, because every importer would then compile the generic types in it.
 //
 //go:noinline
-func coreOf(c *Cluster) *cluster.Core { return c.core.(*cluster.Core) }
+func coreOf(c *Cluster) *plane.Core { return c.core.(*plane.Core) }
 
 // New checks a configuration and makes a cluster of it. It starts nothing; the error names the field that is wrong.
 func New(cfg Config) (*Cluster, error) {
@@ -75,7 +75,7 @@ func New(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{cfg: cfg, log: cfg.Logger, kubelets: kubeletListeners{listeners: make(map[string]*memnet.Listener)}}
-	if c.core, err = cluster.New(coreConfig(&cfg), cfg.builtins()); err != nil {
+	if c.core, err = plane.New(coreConfig(&cfg), cfg.builtins()); err != nil {
 		return nil, err
 	}
 	if err := coreOf(c).SelectControllers(builtinControllers(c)); err != nil {
@@ -84,7 +84,7 @@ func New(cfg Config) (*Cluster, error) {
 	if err := errors.Join(coreOf(c).CheckControllers(), c.checkAPIs(), c.selectScheduler()); err != nil {
 		return nil, err
 	}
-	(*cluster.Self)(cfg.Self).Attach(coreOf(c))
+	(*plane.Self)(cfg.Self).Attach(coreOf(c))
 	return c, nil
 }
 

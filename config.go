@@ -35,9 +35,9 @@ import (
 	"github.com/keelson-dev/keelson/controller/nodelifecycle"
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/cluster"
-	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
+	"github.com/keelson-dev/keelson/internal/plane"
+	"github.com/keelson-dev/keelson/internal/unit/agents"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -369,11 +369,11 @@ type ProxyConfig struct {
 }
 
 // coreConfig returns the configuration of the shared implementation, which validates it. It is no method: see coreOf.
-func coreConfig(c *Config) cluster.Config {
-	cfg := cluster.Config{
-		DataDir: c.DataDir, Keys: c.Keys, Backups: cluster.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
+func coreConfig(c *Config) plane.Config {
+	cfg := plane.Config{
+		DataDir: c.DataDir, Keys: c.Keys, Backups: plane.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
 		StorageQuota: c.StorageQuota, EventTTL: c.EventTTL,
-		Join: cluster.JoinConfig(c.Join), Member: (*cluster.MemberConfig)(c.Member),
+		Join: plane.JoinConfig(c.Join), Member: (*plane.MemberConfig)(c.Member),
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
-	"github.com/keelson-dev/keelson/internal/cluster/clustertest"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
+	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
+	"github.com/keelson-dev/keelson/internal/plane/clustertest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"

@@ -44,15 +44,15 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
-	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/kubernetes/schedsim"
+	"github.com/keelson-dev/keelson/internal/plane"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // builtinControllers returns Kubernetes' controllers. A controller needs every resource that it reads: one that saw no pods or
 // nodes, because they are not served, would delete what belongs to them.
-func builtinControllers(c *Cluster) []cluster.Controller {
-	return slices.Concat(workloadControllers(c), identityControllers(c), volumeControllers(c), []cluster.Controller{
+func builtinControllers(c *Cluster) []plane.Controller {
+	return slices.Concat(workloadControllers(c), identityControllers(c), volumeControllers(c), []plane.Controller{
 		newController("endpointslice", "services", endpointSlices+" endpoints pods nodes", func(m *controller.Manager) error {
 			cfg := c.cfg.EndpointSlice
 			cfg.NoLoopback = !c.cfg.EmbeddedNetwork
@@ -71,16 +71,16 @@ func builtinControllers(c *Cluster) []cluster.Controller {
 }
 
 // newController describes a controller. own and needs are resources, separated by spaces.
-func newController(name, own, needs string, add func(*controller.Manager) error) cluster.Controller {
-	return cluster.Controller{Name: name, For: strings.Fields(own), Needs: strings.Fields(needs), Add: func(t *cluster.Term) error { return add(t.Manager) }}
+func newController(name, own, needs string, add func(*controller.Manager) error) plane.Controller {
+	return plane.Controller{Name: name, For: strings.Fields(own), Needs: strings.Fields(needs), Add: func(t *plane.Term) error { return add(t.Manager) }}
 }
 
 func with[C any](add func(*controller.Manager, C) error, cfg C) func(*controller.Manager) error {
 	return func(m *controller.Manager) error { return add(m, cfg) }
 }
 
-func workloadControllers(c *Cluster) []cluster.Controller {
-	return []cluster.Controller{
+func workloadControllers(c *Cluster) []plane.Controller {
+	return []plane.Controller{
 		newController("deployment", "deployments.apps", "replicasets.apps pods", with(deployment.New, deployment.Config{})),
 		newController("replicaset", "replicasets.apps", "pods", with(replicaset.New, replicaset.Config{})),
 		newController("replicationcontroller", "replicationcontrollers", "pods", with(replicaset.NewReplicationControllers, replicaset.Config{})),
@@ -95,7 +95,7 @@ func workloadControllers(c *Cluster) []cluster.Controller {
 	}
 }
 
-func identityControllers(c *Cluster) []cluster.Controller {
+func identityControllers(c *Cluster) []plane.Controller {
 	withCA := func(add func(m *controller.Manager) error) func(*controller.Manager) error {
 		return func(m *controller.Manager) error {
 			if coreOf(c).Credentials == nil { // there is no HTTPS API
@@ -104,7 +104,7 @@ func identityControllers(c *Cluster) []cluster.Controller {
 			return add(m)
 		}
 	}
-	return []cluster.Controller{
+	return []plane.Controller{
 		newController("serviceaccount", "serviceaccounts", "", func(m *controller.Manager) error { return fixture.New(m, kind.ServiceAccount, "default", nil) }),
 		newController("accounttoken", "serviceaccounts secrets", "", func(m *controller.Manager) error {
 			cfg := accounttoken.Config{Sign: coreOf(c).Server.Tokens().Legacy}
@@ -127,8 +127,8 @@ func identityControllers(c *Cluster) []cluster.Controller {
 	}
 }
 
-func volumeControllers(c *Cluster) []cluster.Controller {
-	return []cluster.Controller{
+func volumeControllers(c *Cluster) []plane.Controller {
+	return []plane.Controller{
 		newController("volumeprotection", claims, "persistentvolumes volumeattributesclasses.storage.k8s.io pods", volumeprotection.New),
 		newController("volumebinding", "persistentvolumes", claims+" pods "+storageClasses, volumebinding.New),
 		newController("volumeattachment", "volumeattachments.storage.k8s.io", claims+" persistentvolumes pods nodes csidrivers.storage.k8s.io", volumeattachment.New),
@@ -144,8 +144,8 @@ func volumeControllers(c *Cluster) []cluster.Controller {
 }
 
 // configuredControllers returns the controllers that a field of Config turns on.
-func configuredControllers(c *Cluster) []cluster.Controller {
-	var all []cluster.Controller
+func configuredControllers(c *Cluster) []plane.Controller {
+	var all []plane.Controller
 	if cfg := c.cfg.NodeIPAM; len(cfg.Ranges) > 0 {
 		all = append(all, newController("nodeipam", "", "nodes", func(m *controller.Manager) error {
 			cfg := cfg
@@ -156,7 +156,7 @@ func configuredControllers(c *Cluster) []cluster.Controller {
 	if len(c.cfg.CSIDrivers) > 0 {
 		needs := append(inGroup("storage.k8s.io", "storageclasses", "volumeattributesclasses", "csinodes", "csidrivers", "volumeattachments", "csistoragecapacities"),
 			claims, "persistentvolumes", "nodes", "secrets")
-		all = append(all, cluster.Controller{Name: "volumedriver", Needs: needs, Add: func(t *cluster.Term) (err error) {
+		all = append(all, plane.Controller{Name: "volumedriver", Needs: needs, Add: func(t *plane.Term) (err error) {
 			for i := range c.cfg.CSIDrivers {
 				err = errors.Join(err, volumedriver.New(t.Manager, c.cfg.CSIDrivers[i].Config))
 			}
@@ -165,15 +165,15 @@ func configuredControllers(c *Cluster) []cluster.Controller {
 	}
 	if c.cfg.Cloud.Provider != nil {
 		needs := []string{"nodes", "pods", "services", "persistentvolumes", "daemonsets.apps", disruptionBudgets}
-		add := func(t *cluster.Term) error { return addCloud(c, t) }
-		all = append(all, cluster.Controller{Name: "cloud", Needs: needs, Add: add})
+		add := func(t *plane.Term) error { return addCloud(c, t) }
+		all = append(all, plane.Controller{Name: "cloud", Needs: needs, Add: add})
 	}
 	return all
 }
 
 // addCloud registers the controllers of Config.Cloud. If the term's own scheduler places pods on nodes, they ask it which pods would fit a
 // machine that does not exist yet.
-func addCloud(c *Cluster, t *cluster.Term) error {
+func addCloud(c *Cluster, t *plane.Term) error {
 	cfg := c.cfg.Cloud
 	if cfg.Scheduler == nil && t.Plugins != nil && c.cfg.Scheduler.Workload.Units == nil {
 		cfg.Scheduler = simulator{t, controller.InformerFor(t.Manager, kind.Node)}
@@ -182,7 +182,7 @@ func addCloud(c *Cluster, t *cluster.Term) error {
 }
 
 type simulator struct {
-	term  *cluster.Term
+	term  *plane.Term
 	nodes *controller.Informer[*corev1.Node]
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/cluster"
+	"github.com/keelson-dev/keelson/internal/plane"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // Kubeconfig returns the administrator's kubeconfig, for kubectl and any other Kubernetes client. Its client certificate
@@ -105,7 +105,7 @@ type (
 
 // RotateCA takes one step in replacing the cluster CA without downtime; see [controlplane.ControlPlane.RotateCA].
 func (c *Cluster) RotateCA(ctx context.Context, step CARotation) error {
-	return coreOf(c).RotateCA(ctx, cluster.CARotation(step))
+	return coreOf(c).RotateCA(ctx, plane.CARotation(step))
 }
 
 // CAStatus returns the state of the cluster CA and its rotation.

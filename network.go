@@ -17,11 +17,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/kubernetes"
 	"github.com/keelson-dev/keelson/internal/kubernetes/embeddednet"
 	"github.com/keelson-dev/keelson/internal/node/staticpod"
+	"github.com/keelson-dev/keelson/internal/plane/systemobjects"
 	"github.com/keelson-dev/keelson/kubelet"
 )
 

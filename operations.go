@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/cluster/backup"
+	"github.com/keelson-dev/keelson/internal/plane/backup"
 	"github.com/keelson-dev/keelson/store"
 )
 

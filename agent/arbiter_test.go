@@ -11,8 +11,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 func TestRunsAreUnboundIfTheMemberLacksTheirSubresource(t *testing.T) {

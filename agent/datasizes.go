@@ -18,8 +18,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/agent/internal/diskusage"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 const (

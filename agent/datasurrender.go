@@ -13,8 +13,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // surrenderedPrefix is the prefix of the new name of dataFilesDir in a directory that has moved to another machine, so that no release

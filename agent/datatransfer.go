@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // transfer gives the unit the directory of a previous owner, once nothing uses it. It returns fs.ErrNotExist if the directory has vanished.

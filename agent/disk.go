@@ -16,9 +16,9 @@ import (
 
 	"github.com/keelson-dev/keelson/agent/internal/dircache"
 	"github.com/keelson-dev/keelson/agent/internal/unitlog"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 const (

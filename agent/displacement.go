@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 var errReplaced = fmt.Errorf("%w: another agent has joined under its name; "+

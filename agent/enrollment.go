@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // ReservedLabelPrefix is the prefix of the labels that an agent cannot give itself. Only its token, an approval or an administrator sets

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // start is the state that the steps before a run share.

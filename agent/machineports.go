@@ -17,8 +17,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // measureTimeout is half of Prometheus' default timeout, so that a runtime that hangs does not hide the other metrics.

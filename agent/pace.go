@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 const (

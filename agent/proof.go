@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // prover is the watcher of a unit whose template has yet to prove itself to its set.

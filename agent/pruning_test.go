@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller/cron"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 type (

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // The pause between checks of where a unit listens doubles until the unit is listening.

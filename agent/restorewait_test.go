@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 var exclusiveService = jobSpec{Needs: agent.Needs{Policy: agent.Policy{OnLost: agent.Exclusive, Restart: agent.Always}}}

@@ -13,10 +13,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // The results of bindings that are gone are in DataDir/results, one on a line. A file that has reached the limit replaces the earlier one.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // Runner runs the units of one kind, which the control plane declares with [Units]. The agent starts, stops and restarts

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // session is the control plane's promise not to give this agent's Exclusive units to another. It is immutable, and each acknowledged

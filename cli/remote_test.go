@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 )
 
 const aTask = "{apiVersion: farm.example.com/v1, kind: Task, metadata: {name: %s, namespace: default}, spec: {cpus: %d}}"

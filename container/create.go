@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/host/childenv"
-	"github.com/keelson-dev/keelson/internal/unit/confinement"
+	"github.com/keelson-dev/keelson/internal/host/confinement"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"github.com/keelson-dev/keelson/container/internal/images"
 	"github.com/keelson-dev/keelson/container/internal/shares"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/process"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )

@@ -20,8 +20,8 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/container/internal/sandbox"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/mask"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	kruntime "github.com/keelson-dev/keelson/runtime"

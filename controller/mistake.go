@@ -42,7 +42,7 @@ func isBuiltinReconciler(r Reconciler) bool {
 		return false
 	}
 	under := func(dir string) bool { return strings.HasPrefix(path, dir) }
-	return slices.ContainsFunc([]string{"controller/", "internal/cluster/", "internal/unit/"}, under)
+	return slices.ContainsFunc([]string{"controller/", "internal/plane/", "internal/unit/"}, under)
 }
 
 // unknownIndex reports, once per name, a lookup in an index that was never added.

@@ -6,8 +6,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/cluster"
-	"github.com/keelson-dev/keelson/internal/cluster/backup"
+	"github.com/keelson-dev/keelson/internal/plane"
+	"github.com/keelson-dev/keelson/internal/plane/backup"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -118,7 +118,7 @@ func Restore(ctx context.Context, r io.Reader, dataDir string, keys store.Keyrin
 // Recover changes nothing if the control plane is running (store.ErrLocked), or if its store is corrupt or cannot be decrypted. If it is
 // interrupted later, the control plane does not start until it has been called again.
 func Recover(ctx context.Context, dataDir string, keys store.Keyring) (BackupInfo, error) {
-	info, err := cluster.Recover(ctx, dataDir, keys)
+	info, err := plane.Recover(ctx, dataDir, keys)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("keelson: recover: %w", err)
 	}

@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/cluster/backup"
+	"github.com/keelson-dev/keelson/internal/plane/backup"
 )
 
 // BackupStorage is where backups are kept: a flat set of named files. [BackupDir] is a directory, and the module

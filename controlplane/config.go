@@ -18,8 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/cluster"
-	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/plane"
+	"github.com/keelson-dev/keelson/internal/unit/agents"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -215,11 +215,11 @@ type Agents struct {
 }
 
 // coreConfig returns the configuration of the shared implementation, which validates it.
-func coreConfig(c *Config) cluster.Config {
-	cfg := cluster.Config{
-		DataDir: c.DataDir, Keys: c.Keys, Backups: cluster.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
+func coreConfig(c *Config) plane.Config {
+	cfg := plane.Config{
+		DataDir: c.DataDir, Keys: c.Keys, Backups: plane.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
 		StorageQuota: c.StorageQuota, EventTTL: c.EventTTL,
-		Join: cluster.JoinConfig(c.Join), Member: (*cluster.MemberConfig)(c.Member),
+		Join: plane.JoinConfig(c.Join), Member: (*plane.MemberConfig)(c.Member),
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,

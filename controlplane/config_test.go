@@ -6,11 +6,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/cluster"
-	"github.com/keelson-dev/keelson/internal/cluster/clustertest"
+	"github.com/keelson-dev/keelson/internal/plane"
+	"github.com/keelson-dev/keelson/internal/plane/clustertest"
 )
 
 func TestEveryConfigFieldArrives(t *testing.T) {
-	require.Equal(t, reflect.TypeFor[Config]().NumField()-1, reflect.TypeFor[cluster.Config]().NumField(), "every field but Self is shared")
+	require.Equal(t, reflect.TypeFor[Config]().NumField()-1, reflect.TypeFor[plane.Config]().NumField(), "every field but Self is shared")
 	clustertest.RequireFieldsArrive(t, coreConfig)
 }

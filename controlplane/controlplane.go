@@ -13,18 +13,18 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/cluster"
-	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
+	"github.com/keelson-dev/keelson/internal/plane"
+	"github.com/keelson-dev/keelson/internal/plane/admissionchain"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 	"github.com/keelson-dev/keelson/store"
 )
 
 // ErrAlreadyRun is returned by a second Run.
-var ErrAlreadyRun = cluster.ErrAlreadyRun
+var ErrAlreadyRun = plane.ErrAlreadyRun
 
 // ErrStopped is returned by requests to a control plane whose Run has returned. It also wraps Run's error, if there was one.
-var ErrStopped = cluster.ErrStopped
+var ErrStopped = plane.ErrStopped
 
 // ControlPlane is a store, an API server and their controllers. Create it with New and run it with Run.
 type ControlPlane struct {
@@ -39,11 +39,11 @@ func New(cfg Config) (*ControlPlane, error) {
 	if !ownQuotas { // an application that brings the kind also brings its plugin and controller
 		offered = append(offered, builtin.ResourceQuota())
 	}
-	core, err := cluster.New(coreConfig(&cfg), cluster.Builtins{Kinds: offered, Partial: true})
+	core, err := plane.New(coreConfig(&cfg), plane.Builtins{Kinds: offered, Partial: true})
 	if err != nil {
 		return nil, err
 	}
-	var controllers []cluster.Controller
+	var controllers []plane.Controller
 	if !ownQuotas {
 		controllers = append(controllers, core.QuotaController())
 	}
@@ -61,7 +61,7 @@ func New(cfg Config) (*ControlPlane, error) {
 	if err := errors.Join(core.CheckControllers(), err); err != nil {
 		return nil, err
 	}
-	(*cluster.Self)(cfg.Self).Attach(core)
+	(*plane.Self)(cfg.Self).Attach(core)
 	return &ControlPlane{core: core, quotas: !ownQuotas && core.Serves("resourcequotas")}, nil
 }
 
@@ -115,7 +115,7 @@ func (c *ControlPlane) Run(ctx context.Context) (err error) {
 func (c *ControlPlane) admissionPlugins(self client.Client) []admission.Plugin {
 	chain := []admission.Plugin{admission.NamespaceLifecycle(self), builtin.Requester()}
 	if c.quotas {
-		chain = append(chain, admissionchain.ExemptVital(builtin.Quotas(self), cluster.LeaderLease))
+		chain = append(chain, admissionchain.ExemptVital(builtin.Quotas(self), plane.LeaderLease))
 	}
 	return chain
 }
@@ -184,4 +184,4 @@ func (c *ControlPlane) Migrate(ctx context.Context, k *kind.Kind, report ...func
 }
 
 // coreOf returns the implementation. No field or method names its type, because every importer would then compile the generic types in it.
-func coreOf(c *ControlPlane) *cluster.Core { return c.core.(*cluster.Core) }
+func coreOf(c *ControlPlane) *plane.Core { return c.core.(*plane.Core) }

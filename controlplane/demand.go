@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/unit/agents"
 )
 
 // Demand is what an autoscaler of machines needs to know. See docs/claims.md.

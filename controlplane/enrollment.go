@@ -6,7 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // LimitedAgentToken is like AgentToken, but can restrict the token to one name or a number of machines, or grant them reserved labels.

@@ -3,7 +3,7 @@ package dashboard
 import (
 	"slices"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // isArray reports whether an object is a set of units that has a number of completions.

@@ -10,7 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
-	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 )
 
 // chart is a stack of series. In its coordinates, a step is 1 wide, and y counts down from Top.

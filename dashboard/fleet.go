@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // queueRows limits the waiting units that the overview explains.

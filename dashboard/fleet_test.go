@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
-	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 )
 
 type taskSpec struct {

@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/keelson-dev/keelson/internal/adminapi"
-	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
 
 // gatewayCard lists the gateways that are least healthy, on the overview.

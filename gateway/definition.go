@@ -9,8 +9,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/app"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/assembly"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // Definition is an application's gateway, as one of its app.Parts. Create it with [Define]. Its methods return a modified copy.

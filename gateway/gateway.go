@@ -20,11 +20,11 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/forwarding"
 	"github.com/keelson-dev/keelson/internal/conn/streammemory"
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // Gateway is an http.Handler that forwards requests to units of one kind. It is safe for concurrent use.

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/gateway"
-	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
 
 // reportTotals is a gateway's client. It adds up the requests to sets that the gateway reports.

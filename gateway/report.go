@@ -11,9 +11,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/conn/urgent"
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
+	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
 
 // rejectedReportPause is the pause after a report that the user may not send, or that a member of an earlier release does not support.

@@ -20,9 +20,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/gateway"
-	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
+	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
 
 // canary is a rollout of the set pool that stays at its first unit. It takes the gateway's reports in place of the control plane.

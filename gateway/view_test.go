@@ -17,8 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/gateway"
-	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
 
 // observedClient counts a gateway's requests, and can fail them.

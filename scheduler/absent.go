@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/unit/placement"
+	"github.com/keelson-dev/keelson/internal/workload/placement"
 )
 
 // absentUnits holds the unbound units whose data is on a target. The sums are part of each target's state, so the cost of a plugin that

@@ -2,7 +2,7 @@ package scheduler
 
 import (
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/unit/placement"
+	"github.com/keelson-dev/keelson/internal/workload/placement"
 )
 
 // These aliases keep the embedded fields unexported.

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/unit/placement"
+	"github.com/keelson-dev/keelson/internal/workload/placement"
 )
 
 // cache is the scheduler's picture of targets and of the units on them: what the informers reported, and what was

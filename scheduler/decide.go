@@ -10,7 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/keelson-dev/keelson/internal/unit/placement"
+	"github.com/keelson-dev/keelson/internal/workload/placement"
 )
 
 // Cycle is one attempt to place one unit. Stages use it to hand values to later stages.

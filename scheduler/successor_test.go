@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/unit/placement"
+	"github.com/keelson-dev/keelson/internal/workload/placement"
 )
 
 // lineage creates units of one declared kind, in one namespace and with one owner, that are pinned to the target a.

@@ -15,11 +15,11 @@ const (
 // the packages below it. A package that has neither tests nor a suite is tested by its importers.
 var suites = map[string][]string{
 	"internal/tests/sets": {
-		"internal/unit/unitset", "internal/unit/matching", "internal/unit/evidence", "internal/unit/placement", "internal/unit/restart",
-		"internal/cluster/agents/...",
+		"internal/unit/unitset", "internal/unit/matching", "internal/unit/evidence", "internal/workload/placement", "internal/unit/restart",
+		"internal/unit/agents/...",
 	},
 	"internal/tests/outages": {
-		"gateway", "internal/adminapi/problems", "internal/agentapi/gatewayapi", "internal/cluster/gateways", "internal/conn/tunnel",
+		"gateway", "internal/plane/problems", "internal/unit/gatewayapi", "internal/unit/gateways", "internal/conn/tunnel",
 	},
 	"internal/tests/controllers": {
 		"controller", "controller/accounttoken", "controller/bootstraptoken", "controller/certificate", "controller/clusterinfo",
@@ -32,15 +32,15 @@ var suites = map[string][]string{
 		"controller/volumeattachment", "controller/volumebinding", "controller/volumedriver", "kubelet/csi/...", "kubelet/volume",
 		"internal/kubernetes/persistent", "internal/node/volumemount",
 	},
-	"internal/tests/e2e":        {".", "internal/cluster", "internal/cluster/systemobjects", "internal/node/nodebootstrap"},
+	"internal/tests/e2e":        {".", "internal/plane", "internal/plane/systemobjects", "internal/node/nodebootstrap"},
 	"internal/tests/bugcorpus":  {"controller/controllertest/internal/explore", "controller/controllertest/internal/vary"},
-	"agent":                     {"agent/internal/...", "internal/agentapi", "internal/cluster/agents/...", "internal/unit/datacopy"},
+	"agent":                     {"agent/internal/...", "internal/unit/agentapi", "internal/unit/agents/...", "internal/unit/datacopy"},
 	"apiserver":                 {"apiserver/internal/...", "apiserver/builtin"},
 	"cli":                       {"cli/internal/..."},
 	"container":                 {"container/internal/..."},
 	"controller/controllertest": {"controller/controllertest/internal/..."},
-	"controlplane":              {"internal/cluster", "internal/cluster/backup", "internal/cluster/membership", "internal/assembly"},
-	"gateway":                   {"internal/cluster/gateways", "internal/unit/evidence"},
+	"controlplane":              {"internal/plane", "internal/plane/backup", "internal/plane/membership", "internal/assembly"},
+	"gateway":                   {"internal/unit/gateways", "internal/unit/evidence"},
 	"kubelet":                   {"kubelet/internal/...", "kubelet/probe", "kubelet/volume", "internal/node/volumemount"},
 	"scheduler":                 {"scheduler/internal/...", "scheduler/plugins"},
 	"store":                     {"store/internal/..."},

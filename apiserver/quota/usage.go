@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
-	"github.com/keelson-dev/keelson/internal/unit/unitquota"
+	"github.com/keelson-dev/keelson/internal/workload/unitquota"
 )
 
 const byStorageClass = ".storageclass.storage.k8s.io/"

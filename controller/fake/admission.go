@@ -17,7 +17,7 @@ import (
 	api "github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
+	"github.com/keelson-dev/keelson/internal/plane/admissionchain"
 )
 
 // serviceCIDR is that of kubeadm, and of Keelson's clusters.

@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/unit/unitquota"
+	"github.com/keelson-dev/keelson/internal/workload/unitquota"
 )
 
 // Config adjusts the controller. Kinds is required.

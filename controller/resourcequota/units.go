@@ -6,7 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/unit/unitquota"
+	"github.com/keelson-dev/keelson/internal/workload/unitquota"
 )
 
 // requests returns nil unless k is a kind of units.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/host/confinement"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/internal/unit/confinement"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/process"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"

@@ -6,7 +6,7 @@ import (
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/keelson-dev/keelson/internal/unit/confinement"
+	"github.com/keelson-dev/keelson/internal/host/confinement"
 )
 
 func isUnit(config *runtimeapi.PodSandboxConfig) bool {

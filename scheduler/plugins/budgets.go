@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/unit/placement"
+	"github.com/keelson-dev/keelson/internal/workload/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 

@@ -8,7 +8,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/logstream"
 )
 

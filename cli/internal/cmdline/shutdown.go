@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/collection/shortlist"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 const (

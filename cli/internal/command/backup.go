@@ -15,8 +15,8 @@ import (
 
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 )
 
 func (p *Program) backupCommand() *cobra.Command {

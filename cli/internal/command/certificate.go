@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/adminapi"
-	"github.com/keelson-dev/keelson/internal/adminapi/problems"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/plane/problems"
 )
 
 func (p *Program) kubeconfigCommand() *cobra.Command {

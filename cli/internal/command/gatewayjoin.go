@@ -13,8 +13,8 @@ import (
 
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/gateway"
-	"github.com/keelson-dev/keelson/internal/adminapi"
-	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
 
 // gatewayJoin decides whether the gateway command joins or uses a kubeconfig, and runs a gateway that joins.

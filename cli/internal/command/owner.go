@@ -16,8 +16,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/adminapi/problems"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/plane/problems"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // firstSetTimeout is how long rollout status waits for an owner to get a set, and a status. Nothing shows whether its controller does that.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // ReplaceRun replaces the function that runs the units of a kind in Config.Parts, for the agents that the fleet adds afterwards. The rest

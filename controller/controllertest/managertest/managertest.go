@@ -33,8 +33,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/tempdirs"
 	"github.com/keelson-dev/keelson/controller/internal/gated"
-	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/plane/systemobjects"
 	"github.com/keelson-dev/keelson/internal/private"
 )
 

@@ -18,13 +18,13 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certs/certrotation"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // The files of a node's directory, apart from those of package certrotation.

@@ -4,7 +4,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // SetPace passes on an agent's timeout. If that changes Pings, later requests use new connections.

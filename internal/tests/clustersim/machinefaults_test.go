@@ -13,7 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // shortLifetime is the lifetime of the certificates in a fleet in which they can expire.

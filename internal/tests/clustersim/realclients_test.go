@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
+	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
 
 // The route marks the requests for these paths as uncounted. Every version serves the first, and never responds to the second.

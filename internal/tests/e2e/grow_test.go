@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 )
 
 func invite(t *testing.T, cluster *keelson.Cluster) controlplane.JoinConfig {

@@ -23,8 +23,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // releasedUnits is the part of a releasedFleet with declared units: one in each phase, sets with a history, a saved log, and the DataDir

@@ -22,7 +22,7 @@ import (
 func TestGenericCodeIsCompiledOnce(t *testing.T) {
 	large := append(ours("watch.Log", "watch.Cursor"), "github.com/google/btree.BTreeG", "sync.Map")
 	mentions := typeMentions(t, "../../..")
-	delete(mentions, module+"/controlplane.Self") // it has the fields of cluster.Self, but not its methods
+	delete(mentions, module+"/controlplane.Self") // it has the fields of plane.Self, but not its methods
 	check := func(typ string, hidden []string) {
 		for reached, chain := range reachable(mentions, typ) {
 			if slices.Contains(hidden, reached) {
@@ -40,7 +40,7 @@ func TestGenericCodeIsCompiledOnce(t *testing.T) {
 	// Most packages use one of these, so smaller things count too.
 	for _, typ := range ours("controller.Manager", "apiserver.Server", "agent.Config", "controlplane.Config", "controlplane.ControlPlane") {
 		require.NotEmpty(t, mentions[typ], typ)
-		check(typ, ours("apiserver/client.Typed", "internal/cluster.Core"))
+		check(typ, ours("apiserver/client.Typed", "internal/plane.Core"))
 	}
 	require.Contains(t, reachable(mentions, module+"/store.Store"), module+"/store/internal/mvcc.Version", "the walk must go deep")
 }

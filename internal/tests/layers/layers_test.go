@@ -59,7 +59,7 @@ func TestClientsDoNotImportTheControlPlane(t *testing.T) {
 	for _, imp := range imports(t, "../../..") {
 		top, _, _ := strings.Cut(imp.pkg, "/")
 		if !imp.test && slices.Contains([]string{"cli", "container", "dashboard", "gateway"}, top) {
-			require.False(t, under(imp.path, module+"/internal/cluster"),
+			require.False(t, under(imp.path, module+"/internal/plane"),
 				"%q imports %q: what clients share with the control plane belongs below internal/unit", imp.pkg, imp.path)
 		}
 	}

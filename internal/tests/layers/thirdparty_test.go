@@ -14,7 +14,7 @@ var leaves = map[string][]string{
 	},
 	"github.com/container-storage-interface": {"kubelet", "controller/volumedriver", "internal/kubernetes/csivolume"},
 	"k8s.io/client-go":                       {"controller/controllertest/managertest", "apiserver/client/restconfig", "controller/fake"},
-	"k8s.io/cri-api":                         {"runtime", "kubelet", "", "container", "internal/image", "internal/unit/confinement"},
+	"k8s.io/cri-api":                         {"runtime", "kubelet", "", "container", "internal/image", "internal/host/confinement"},
 	"k8s.io/streaming":                       {"kubelet/streaming"},
 	"github.com/moby/spdystream":             {"internal/conn/spdyclient"},
 	"github.com/godbus/dbus":                 {"kubelet/internal/logind"},
@@ -25,7 +25,7 @@ var leaves = map[string][]string{
 	"github.com/moby/ipvs":                   {"proxy/ipvs"},
 	"github.com/vishvananda/netlink":         {"proxy/ipvs", "proxy/nftables", "proxy/conntrack", "kubelet/podnetwork"},
 	"github.com/coreos/go-oidc":              {"apiserver/authn/oidc"},
-	"github.com/go-jose/go-jose":             {"apiserver/authn", "internal/cluster/agents/unittoken", "internal/certs/logintoken"},
+	"github.com/go-jose/go-jose":             {"apiserver/authn", "internal/unit/agents/unittoken", "internal/certs/logintoken"},
 	"github.com/google/cel-go": {
 		"apiserver/expr", "internal/kubernetes/device", "apiserver/crd", "apiserver/admission/review", "apiserver/admission/policy",
 		"controller/controllertest/assets/internal/authnconfig",

@@ -21,7 +21,7 @@ func TestWhatProgramsLink(t *testing.T) {
 		"google.golang.org/grpc", "k8s.io/cri-api", "k8s.io/client-go")
 	database := append(ours("store"),
 		"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/boltdb/bolt")
-	server := append(ours("controlplane", "internal/cluster", "scheduler", "dashboard", "apiserver/expr"), "github.com/google/cel-go")
+	server := append(ours("controlplane", "internal/plane", "scheduler", "dashboard", "apiserver/expr"), "github.com/google/cel-go")
 	for pkg, banned := range map[string][]string{
 		"controlplane":  append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),
 		"cli":           pods,
@@ -33,7 +33,7 @@ func TestWhatProgramsLink(t *testing.T) {
 		"reconcile":     append([]string{"k8s.io", "sigs.k8s.io"}, database...),
 		"agent":         slices.Concat(pods, database),
 		"container":     append(ours("apiserver/builtin", "proxy"), database...),
-		"apiserver":     ours("agent", "internal/agentapi", "internal/unit"),
+		"apiserver":     ours("agent", "internal/unit/agentapi", "internal/unit"),
 		"controller":    slices.Concat(pods, database),
 		"scheduler":     slices.Concat(pods, database),
 

@@ -14,9 +14,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	keelsonapp "github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/gateway"
-	"github.com/keelson-dev/keelson/internal/adminapi/problems"
-	"github.com/keelson-dev/keelson/internal/agentapi/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 	"github.com/keelson-dev/keelson/store"
 )
 

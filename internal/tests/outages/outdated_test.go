@@ -13,9 +13,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/adminapi"
-	"github.com/keelson-dev/keelson/internal/adminapi/problems"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/plane/problems"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // stallLog holds up a round of the list, at the line that it logs about a cordoned agent. It returns when that has happened.

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
-	"github.com/keelson-dev/keelson/internal/adminapi/problems"
+	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 

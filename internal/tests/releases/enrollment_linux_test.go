@@ -9,8 +9,8 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // tokenLimitsAreNeverIgnored has old agents use a limited token. The leader applies its limits.

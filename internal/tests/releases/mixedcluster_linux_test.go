@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/store"

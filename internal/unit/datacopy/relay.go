@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // These limit how long a target that responds, but whose disk hangs, can keep a unit from running: during the archive, and after it.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // actions is what a plan does to units.

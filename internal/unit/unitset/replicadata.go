@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // A set that has only replicas replaces a unit with another, which cannot get its directory. So the API rejects lasting data in such a set,

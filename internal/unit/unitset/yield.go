@@ -3,7 +3,7 @@ package unitset
 import (
 	"slices"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
 // A drain and a rollout share one surge. A rollout that is stuck yields: it is halted until the drain is over, which then replaces its

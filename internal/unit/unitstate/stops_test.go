@@ -62,7 +62,7 @@ func TestEveryStopUsesAReasonOfTheTable(t *testing.T) {
 	table, err := parser.ParseFile(positions, "stops.go", nil, 0)
 	require.NoError(t, err)
 	var files []*ast.File
-	for _, root := range []string{"../../../agent", "../../../container", "../../cluster/agents", ".."} {
+	for _, root := range []string{"../../../agent", "../../../container", ".."} {
 		require.NoError(t, filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
