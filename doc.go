@@ -95,3 +95,5 @@
 // Any number of clusters live in one process; there is no package-level state. All methods of a [Cluster] are safe for
 // concurrent use.
 package keelson
+
+// Tested in internal/tests/e2e.

@@ -86,3 +86,5 @@
 // [NodeMatches] does not call k8s.io/component-helpers, which parses and validates a selector before it can match it. The scheduler
 // matches each pod against each node, and compat/placement shows that this would take tens of times as long. It also compares the results.
 package controller
+
+// Tested in internal/tests/controllers.

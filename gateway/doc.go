@@ -53,3 +53,5 @@
 // back. A request does wait while the unit, its agent or the control plane restarts, and while the machine is full. But a gateway that has
 // never been able to list a set's units responds with 503 as soon as a listing fails, unless its own member is restarting.
 package gateway
+
+// Tested in internal/tests/outages.

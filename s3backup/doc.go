@@ -11,3 +11,5 @@
 //
 // An upload buffers about 32 MiB, and a backup can have up to 78 GiB.
 package s3backup
+
+// Tested in compat/s3.

@@ -1,4 +1,6 @@
-// Changed tests what a change touches: the changed packages, and the black-box suites that belong to them (suites.go).
+// Changed tests what a change touches: the changed packages, and the black-box suites that belong to them.
+// A package names those in its doc.go, in a line such as "// Tested in agent and internal/tests/sets." One that has neither tests nor a
+// suite is tested by its importers.
 //
 //	go run ./.ci/changed [-base COMMIT] [-n] [-- FLAG...]
 //

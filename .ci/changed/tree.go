@@ -1,27 +1,42 @@
 package main
 
 import (
+	"bytes"
 	"go/parser"
 	"go/token"
 	"io/fs"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
 
 const library = "github.com/keelson-dev/keelson"
 
+// These two suites belong to files of a type, wherever they are.
+const (
+	layers = "internal/tests/layers" // Go files
+	manual = "internal/tests/manual" // Markdown files
+)
+
+var testedIn = regexp.MustCompile(`(?m)^// Tested in (.+)\.$`)
+
 // tree has the packages of a checkout, for all platforms. A package or a module is named by its directory, and the root by ".".
 type tree struct {
 	modules   map[string]bool
 	packages  map[string]bool
 	tested    map[string]bool     // the packages that have tests
+	suites    map[string][]string // for each package, the others that have black-box tests of it
+	lines     map[string]int      // without tests
 	importers map[string][]string // including the packages that import one only in their tests
 }
 
 func readTree(root fs.FS) (*tree, error) {
-	t := &tree{modules: map[string]bool{}, packages: map[string]bool{}, tested: map[string]bool{}, importers: map[string][]string{}}
+	t := &tree{
+		modules: map[string]bool{}, packages: map[string]bool{}, tested: map[string]bool{},
+		suites: map[string][]string{}, lines: map[string]int{}, importers: map[string][]string{},
+	}
 	return t, fs.WalkDir(root, ".", func(file string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -38,16 +53,22 @@ func readTree(root fs.FS) (*tree, error) {
 }
 
 func (t *tree) add(root fs.FS, file string) error {
-	pkg := path.Dir(file)
-	t.packages[pkg] = true
-	if strings.HasSuffix(file, "_test.go") {
-		t.tested[pkg] = true
-	}
-
 	content, err := fs.ReadFile(root, file)
 	if err != nil {
 		return err
 	}
+
+	pkg := path.Dir(file)
+	t.packages[pkg] = true
+	if strings.HasSuffix(file, "_test.go") {
+		t.tested[pkg] = true
+	} else {
+		t.lines[pkg] += bytes.Count(content, []byte("\n"))
+	}
+	if line := testedIn.FindSubmatch(content); line != nil && path.Base(file) == "doc.go" {
+		t.suites[pkg] = strings.Split(strings.ReplaceAll(string(line[1]), " and ", ", "), ", ")
+	}
+
 	parsed, err := parser.ParseFile(token.NewFileSet(), file, content, parser.ImportsOnly)
 	if err != nil {
 		return err
@@ -103,7 +124,7 @@ func (t *tree) packagesFor(file string) []string {
 		return packages
 	}
 
-	suites := suitesOf(pkg)
+	suites := t.suites[pkg]
 	if len(suites) == 0 && !t.tested[pkg] {
 		suites = t.testedImporters(pkg, map[string]bool{})
 	}

@@ -1,13 +1,13 @@
 package main
 
 import (
-	"maps"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -15,10 +15,14 @@ func TestTestsForAChange(t *testing.T) {
 	importing := func(pkg string) *fstest.MapFile {
 		return &fstest.MapFile{Data: []byte(`package p; import "` + library + "/" + pkg + `"`)}
 	}
+	testedIn := func(suites string) *fstest.MapFile {
+		return &fstest.MapFile{Data: []byte("package p\n\n// Tested in " + suites + ".\n")}
+	}
 	plain := &fstest.MapFile{Data: []byte("package p")}
 	tree, err := readTree(fstest.MapFS{
-		"go.mod": {}, "root_test.go": plain,
-		"gateway/a.go": importing("middle"), "gateway/a_test.go": plain, "gateway/testdata/broken.go": {},
+		"go.mod": {}, "root_test.go": plain, "doc.go": testedIn("internal/tests/e2e"), "gateway/doc.go": testedIn("internal/tests/outages"),
+		"shared/doc.go": testedIn("agent, cli and gateway"),
+		"gateway/a.go":  importing("middle"), "gateway/a_test.go": plain, "gateway/testdata/broken.go": {},
 		"middle/a.go": importing("leaf"), "leaf/a.go": plain,
 		"bench/go.mod": {}, "bench/a_test.go": plain, "bench/costs/a_test.go": importing("leaf"),
 	})
@@ -29,6 +33,7 @@ func TestTestsForAChange(t *testing.T) {
 		"gateway/pages/embedded.html":        {".": {"./gateway", "./internal/tests/outages"}},
 		"gateway/a_test.go":                  {".": {"./gateway", "./" + layers}},
 		"gateway/testdata/transcript.txt":    {".": {"./gateway"}},
+		"shared/doc.go":                      {".": {"./agent", "./cli", "./gateway", "./" + layers}},
 		"leaf/a.go":                          {".": {"./gateway", "./" + layers}},
 		"README.md docs/sets.md":             {".": {"./" + manual}},
 		"go.mod":                             {".": {".", "./internal/tests/e2e"}},
@@ -42,12 +47,22 @@ func TestTestsForAChange(t *testing.T) {
 func TestSuitesExist(t *testing.T) {
 	tree, err := readTree(os.DirFS("../.."))
 	require.NoError(t, err)
-	packages := slices.Collect(maps.Keys(tree.packages))
-	for suite, patterns := range suites {
-		require.True(t, tree.tested[suite], "the suite %s has no tests", suite)
-		for _, pattern := range patterns {
-			matched := slices.ContainsFunc(packages, func(pkg string) bool { return matches(pattern, pkg) })
-			require.True(t, matched, "the suite %s lists %s, which matches no package", suite, pattern)
+	require.NotEmpty(t, tree.suites)
+	for pkg, suites := range tree.suites {
+		for _, suite := range suites {
+			require.True(t, tree.tested[suite], "%s/doc.go names %s, which has no tests", pkg, suite)
+		}
+	}
+}
+
+func TestLargePackagesSayWhereTheirTestsAre(t *testing.T) {
+	tree, err := readTree(os.DirFS("../.."))
+	require.NoError(t, err)
+	for pkg, lines := range tree.lines {
+		top, _, _ := strings.Cut(pkg, "/")
+		isTool := slices.Contains([]string{".ci", "bench", "compat", "examples"}, top) || strings.HasSuffix(pkg, "test")
+		if lines > 300 && !tree.tested[pkg] && !isTool {
+			assert.NotEmpty(t, tree.suites[pkg], `%s has no tests: end its doc.go with "// Tested in DIRECTORY."`, pkg)
 		}
 	}
 }

@@ -25,3 +25,5 @@
 // form of a name is checked, since kinds differ in it. Nothing here looks at other objects, except plugins. Services
 // are single-stack.
 package builtin
+
+// Tested in apiserver.

@@ -7,3 +7,5 @@
 // its name, the Secret is deleted, and its token is good no more. Tokens from the TokenRequest API are the better choice wherever
 // they are possible: they end.
 package accounttoken
+
+// Tested in internal/tests/controllers.

@@ -3,3 +3,5 @@
 //
 //	err := bootstraptoken.New(manager)
 package bootstraptoken
+
+// Tested in internal/tests/controllers.

@@ -21,3 +21,5 @@
 // A request goes an hour after it was signed, denied or failed, and a day after it was made or approved and nothing came of it. [NewPodRequests] does the
 // same for PodCertificateRequests, which go after a quarter of an hour.
 package certificate
+
+// Tested in internal/tests/controllers.

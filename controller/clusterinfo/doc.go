@@ -10,3 +10,5 @@
 //
 // See "Authenticating with Bootstrap Tokens" in the Kubernetes documentation.
 package clusterinfo
+
+// Tested in internal/tests/controllers.

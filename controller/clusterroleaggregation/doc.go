@@ -7,3 +7,5 @@
 // Rules come in the order of the selectors, and within one of the roles' names. They are applied by the manager
 // clusterrole-aggregation-controller, as upstream, which takes over what somebody else wrote there.
 package clusterroleaggregation
+
+// Tested in internal/tests/controllers.

@@ -7,3 +7,5 @@
 //
 // The package embeds the database of time zones, and links no other controller.
 package cron
+
+// Tested in internal/tests/controllers.

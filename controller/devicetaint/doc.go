@@ -11,3 +11,5 @@
 // Names and behavior match Kubernetes, with two exceptions: a toleration with no effect also tolerates NoExecute, as
 // the API documentation specifies, and the status of a DeviceTaintRule is left empty.
 package devicetaint
+
+// Tested in internal/tests/controllers.

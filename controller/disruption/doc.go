@@ -11,3 +11,5 @@
 // maxUnavailable, is about as many as the owners of these pods ask for: Deployments, ReplicaSets, StatefulSets,
 // ReplicationControllers, and with Config.Server all kinds that have a scale. Selected pods without such an owner don't count then, and an event on the budget says so.
 package disruption
+
+// Tested in internal/tests/controllers.

@@ -7,3 +7,5 @@
 // If a claim with that name exists but is not owned by the pod, it is left unchanged; the pod waits, and an event gives
 // the reason. Names and behavior match Kubernetes.
 package ephemeralvolume
+
+// Tested in internal/tests/controllers.

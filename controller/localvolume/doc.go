@@ -44,3 +44,5 @@
 // access modes, block volumes, selectors, data sources and mount options are rejected with a ProvisioningFailed event
 // on the claim.
 package localvolume
+
+// Tested in internal/tests/controllers.

@@ -12,3 +12,5 @@
 // finalizer that protects a claim in use from deletion. It leaves an allocation unchanged if the claim lacks that
 // finalizer. Names and behavior match Kubernetes, except that PodGroups are not supported.
 package resourceclaim
+
+// Tested in internal/tests/controllers.

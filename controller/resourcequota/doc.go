@@ -8,3 +8,5 @@
 // It watches all kinds with a namespace, as package garbage does with the same informers.
 // What counts for how much is said by package apiserver/quota, for both sides.
 package resourcequota
+
+// Tested in internal/tests/controllers.

@@ -11,3 +11,5 @@
 // Names, conditions and the finalizer match Kubernetes (KEP-1880). No IPAddress objects are created, because the store
 // itself guarantees that each address is allocated only once.
 package servicerange
+
+// Tested in internal/tests/controllers.

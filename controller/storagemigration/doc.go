@@ -12,3 +12,5 @@
 // A failed migration names the objects that could not be written and is not retried; create a new one to try again.
 // Deleting a migration cancels it.
 package storagemigration
+
+// Tested in internal/tests/controllers.

@@ -6,3 +6,5 @@
 // Other bundles with that signer name are deleted, because they belong to a former CA. Names and behavior match
 // kube-controller-manager.
 package trustbundle
+
+// Tested in internal/tests/controllers.

@@ -35,3 +35,5 @@
 // Each reconcile handles one volume on all nodes and decides from API objects alone, so the next reconcile can complete
 // one that was interrupted.
 package volumeattachment
+
+// Tested in internal/tests/volumes.

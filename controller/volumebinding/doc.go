@@ -34,3 +34,5 @@
 // if its reclaim policy is Delete but it has no provisioner, or if its policy is the deprecated Recycle. Expanding a
 // claim is left to the volume's driver, as an ExternalExpanding event reports.
 package volumebinding
+
+// Tested in internal/tests/volumes.

@@ -47,3 +47,5 @@
 //
 // Creating volume snapshots and restoring from them are not supported.
 package volumedriver
+
+// Tested in internal/tests/volumes.

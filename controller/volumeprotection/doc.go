@@ -7,3 +7,5 @@
 // They have a finalizer for that, from their creation on where the admission plugin of package builtin is used (ProtectVolumes); the controller
 // gives it to those that came without, and takes it away when nobody uses them any more. Names and rules are Kubernetes' own.
 package volumeprotection
+
+// Tested in internal/tests/controllers.

@@ -4,3 +4,5 @@
 // kit each take from it what they need. Nothing here changes a part or starts anything, and an agent links this package, so it imports no
 // server.
 package assembly
+
+// Tested in app and controlplane.

@@ -9,3 +9,5 @@
 //
 // Nothing here may import packages that only pods need.
 package plane
+
+// Tested in controlplane and internal/tests/e2e.

@@ -5,3 +5,5 @@
 // In its types, K is a key and C is the cause for which a key was added. The zero C means no cause. All exported methods are safe for
 // concurrent use.
 package workloop
+
+// Tested in controller and reconcile.

@@ -27,3 +27,5 @@
 // The package does not read API objects and does not attach volumes. The caller supplies all the information that a
 // driver needs.
 package csi
+
+// Tested in internal/tests/volumes.

@@ -15,3 +15,5 @@
 // [Watcher] and [Turns] are safe for concurrent use, except that all calls to Handle must precede the first call to
 // Scan. Handlers are never called concurrently.
 package plugins
+
+// Tested in kubelet.

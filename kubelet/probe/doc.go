@@ -12,3 +12,5 @@
 // followed within the same host only, as kubelets do. All functions may be called concurrently; a Counter belongs to one
 // goroutine. When to ask, and what a verdict leads to, is the caller's business.
 package probe
+
+// Tested in kubelet.

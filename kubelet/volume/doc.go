@@ -27,3 +27,5 @@
 //
 // It knows no Kubernetes objects.
 package volume
+
+// Tested in internal/tests/volumes and kubelet.

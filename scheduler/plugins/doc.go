@@ -13,3 +13,5 @@
 // PodScheduled condition. Plugins are safe for concurrent use. Those about volumes read claims, which the scheduler shows them
 // (scheduler.Informed), and are for one scheduler at a time, as are PodSecurity and that about devices; the others hold no state.
 package plugins
+
+// Tested in scheduler.

@@ -15,3 +15,5 @@
 //
 // All methods are safe for concurrent use, and work in a testing/synctest bubble. Only one Cache may use a directory at a time.
 package dircache
+
+// Tested in agent.

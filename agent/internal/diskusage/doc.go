@@ -5,3 +5,5 @@
 //
 // Memory does not grow with the number of files, except that a file with hard links is remembered until all of its links have been seen.
 package diskusage
+
+// Tested in agent.

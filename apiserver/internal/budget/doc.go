@@ -12,3 +12,5 @@
 // scheduler, the controller manager and the ServiceAccounts of kube-system. Clients in the process are not charged,
 // except for a handler that works for a [Caller].
 package budget
+
+// Tested in apiserver.

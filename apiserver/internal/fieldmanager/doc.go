@@ -15,3 +15,5 @@
 //
 // It does not look at what a write is allowed to do, it stores nothing, and does not know other objects.
 package fieldmanager
+
+// Tested in apiserver.

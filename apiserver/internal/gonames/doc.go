@@ -5,3 +5,5 @@
 //
 // Types of k8s.io/apimachinery (times, quantities, selectors) and scalars are written as they always are.
 package gonames
+
+// Tested in apiserver.

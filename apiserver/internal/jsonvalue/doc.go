@@ -2,3 +2,5 @@
 // bool and nil. It gives the results of reflect.DeepEqual and sigs.k8s.io/json without reflection, and leaves unusual input to them.
 // All functions are safe for concurrent use.
 package jsonvalue
+
+// Tested in apiserver.

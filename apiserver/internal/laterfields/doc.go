@@ -6,3 +6,5 @@
 //
 // It also finds them where an application's type contains a type of Kubernetes. A [Finder] is immutable and safe for concurrent use.
 package laterfields
+
+// Tested in apiserver.

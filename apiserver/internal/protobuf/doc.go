@@ -7,3 +7,5 @@
 // Fields whose types have their own protobuf methods, such as metav1.ObjectMeta, use those methods. A Codec is immutable and safe for
 // concurrent use. Creating one takes longer than using it.
 package protobuf
+
+// Tested in apiserver.

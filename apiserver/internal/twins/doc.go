@@ -9,3 +9,5 @@
 //
 // A Type is made once, which takes as long as a hundred comparisons, is immutable, and is safe for concurrent use.
 package twins
+
+// Tested in apiserver.

@@ -6,3 +6,5 @@
 //
 // Results go to standard output. Progress, questions and advice go to standard error.
 package cmdline
+
+// Tested in cli.

@@ -3,3 +3,5 @@
 // server runs until its context is canceled. The remote commands know the cluster only through its HTTPS API, as the caller. backup
 // verify, backup restore and member recover work on files.
 package command
+
+// Tested in cli.

@@ -25,3 +25,5 @@
 //
 // On a runtime without Capabilities.Images, a Store makes no calls and writes no files.
 package images
+
+// Tested in container.

@@ -4,3 +4,5 @@
 // It works from the verbose status of the runtime, and needs root on the runtime's machine, which must run Linux. It keeps no state: all
 // that it changes is removed with the sandbox, except for a [Guard], which the caller removes.
 package sandbox
+
+// Tested in container.

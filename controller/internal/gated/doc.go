@@ -3,3 +3,5 @@
 //
 // Upstream keeps a disabled field in an object that already has it. Here the next write drops it.
 package gated
+
+// Tested in controller/controllertest/assets and controller/fake.

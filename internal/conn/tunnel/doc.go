@@ -23,3 +23,5 @@
 // A tunnel that was opened on demand closes after about a minute with a quorum and without streams, and the request that opens the next
 // pays for a TLS handshake. If a machine has no tunnel, or none responds within a second, the member also dials its address; see [Route].
 package tunnel
+
+// Tested in internal/tests/outages.

@@ -8,3 +8,5 @@
 // A directory that has joined opens without a control plane, a valid certificate or a correct clock. Run then replaces an expired
 // certificate with the token, but never a revoked one. Expiry is measured by the control plane's clock.
 package nodebootstrap
+
+// Tested in internal/tests/e2e.

@@ -5,3 +5,5 @@
 //
 // What [Mount] and [Bind] have mounted stays until [Unmount], also when the program ends.
 package volumemount
+
+// Tested in internal/tests/volumes and kubelet.

@@ -4,3 +4,5 @@
 // has everything that a new machine needs: objects, CAs, signing keys and network ranges. With a passphrase, the stream is encrypted
 // in the age format (https://age-encryption.org/v1), so that the age command can decrypt it too.
 package backup
+
+// Tested in controlplane.

@@ -8,3 +8,5 @@
 // Each member keeps the peer CA in its [State] and issues its own certificates, so it can rejoin after any downtime. Peer connections
 // share the API's port through a [Splitter].
 package membership
+
+// Tested in controlplane.

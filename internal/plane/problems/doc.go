@@ -15,3 +15,5 @@
 //
 // The package checks no permissions.
 package problems
+
+// Tested in internal/tests/outages.

@@ -8,3 +8,5 @@
 // succeeds. Every built-in object is read first and written only if it is missing or wrong, so an ordinary restart writes nothing. A group
 // is checked again when one of its objects or a CA changes. Only the endpoints of members are checked periodically.
 package systemobjects
+
+// Tested in internal/tests/e2e.

@@ -11,3 +11,5 @@
 // Heartbeats do not write the Lease. They renew the agent's session, which is a lease of the store. An agent is silent when it has no
 // session and has not written its Lease for the timeout, so agents and control planes without sessions still work.
 package agentapi
+
+// Tested in agent.

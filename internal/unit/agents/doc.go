@@ -13,3 +13,5 @@
 // Agents, their Leases and units are in the API, in the form that package agentapi describes. Sessions, epochs, surges, the monitor and
 // saved logs are raw keys of the store, below /keelson/agents/.
 package agents
+
+// Tested in agent and internal/tests/sets.

@@ -6,3 +6,5 @@
 // A move is driven by the member that the caller has reached, so that the files do not pass through the caller: see Pool.ServeMove and
 // agentapi.DataMove.
 package datacopy
+
+// Tested in agent.

@@ -14,3 +14,5 @@
 //
 // The package does no I/O, reads no clock and checks no permissions. A Store is safe for concurrent use.
 package evidence
+
+// Tested in gateway and internal/tests/sets.

@@ -6,3 +6,5 @@
 // Any member authenticates a report and passes it to the [Monitor] of the member that runs the controllers. The Monitor keeps a record of
 // each gateway that has joined, which it writes only when the gateway starts, stops or is lost.
 package gateways
+
+// Tested in gateway and internal/tests/outages.

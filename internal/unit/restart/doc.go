@@ -3,3 +3,5 @@
 // A restart is a sequence of steps that never wait. The caller repeats Step until nothing is pending, and may also repeat it after an
 // error, which restarts nothing twice. No type is safe for concurrent use.
 package restart
+
+// Tested in internal/tests/sets.

@@ -180,3 +180,5 @@
 // Two things keep a decision from being outdated when it is carried out. A unit is deleted only in the version that was read, so one that
 // has become busy stays. And whatever spends a set's budget holds that set's lock, and reads from the server instead of a cache.
 package unitset
+
+// Tested in internal/tests/sets.

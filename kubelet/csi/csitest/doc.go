@@ -25,3 +25,5 @@
 // simulate a driver restart, call the stop function that [Serve] returned, and then serve the same Storage and Node
 // again.
 package csitest
+
+// Tested in internal/tests/volumes.

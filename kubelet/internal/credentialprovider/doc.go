@@ -4,3 +4,5 @@
 // It reads a CredentialProviderConfig of kubelet.config.k8s.io/v1 and speaks credentialprovider.kubelet.k8s.io/v1. Other versions and tokenAttributes are
 // rejected. Responses are cached in memory. [Providers] is safe for concurrent use; each provider runs once at a time, for one minute at most.
 package credentialprovider
+
+// Tested in kubelet.

@@ -10,3 +10,5 @@
 //
 // A [Manager] is safe for concurrent use. A plugin that hangs delays only the pods that request its resource.
 package deviceplugin
+
+// Tested in kubelet.

@@ -8,3 +8,5 @@
 //
 // It connects to the system bus, or to DBUS_SYSTEM_BUS_ADDRESS if that is set. One goroutine uses a Conn.
 package logind
+
+// Tested in kubelet.

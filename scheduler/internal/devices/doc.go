@@ -34,3 +34,5 @@
 //
 // An [Inventory] is immutable. An [Allocator] is safe for concurrent use as long as its [Use] is not modified.
 package devices
+
+// Tested in scheduler.

@@ -12,3 +12,5 @@ func Is(plugin any) bool {
 	_, ok := plugin.(interface{ podsOnly() })
 	return ok
 }
+
+// Tested in scheduler.

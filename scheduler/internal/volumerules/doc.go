@@ -1,2 +1,4 @@
 // Package volumerules has the pure functions behind the scheduler's volume plugins: attach limits, zones and storage capacity.
 package volumerules
+
+// Tested in scheduler.

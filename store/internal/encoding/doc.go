@@ -1,2 +1,4 @@
 // Package encoding encodes the numbers and byte strings of the store's commands, messages and file headers.
 package encoding
+
+// Tested in store.

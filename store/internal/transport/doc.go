@@ -4,3 +4,5 @@
 // [Peers] accepts and dials the connections. A [Link] carries calls to another member and the responses of its [Handler]. [Raft] is Raft's
 // transport over the same port.
 package transport
+
+// Tested in store.

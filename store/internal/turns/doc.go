@@ -1,2 +1,4 @@
 // Package turns provides a first-in, first-out mutex for each key. A wait can be canceled with a context, and lets virtual time pass.
 package turns
+
+// Tested in store.

@@ -86,3 +86,5 @@
 // All methods may be called at once; writes wait for each other, reads for none. One goroutine at a time makes a file ahead,
 // and a write or Close waits until it has stopped.
 package wal
+
+// Tested in store.

@@ -4,3 +4,5 @@
 // waits for something else, such as a socket, or never waits. Nothing outside a bubble can advance its clock, so a stall can be reported,
 // but not resolved. Many end by themselves, however long that takes on a slow machine.
 package bubble
+
+// Tested in controller/controllertest.

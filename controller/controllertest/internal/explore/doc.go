@@ -26,3 +26,5 @@
 // The fault patterns follow those described for Sieve (Sun et al., OSDI 2022): intermediate, stale and unobserved states,
 // judged by comparison with a fault-free run.
 package explore
+
+// Tested in controller/controllertest and internal/tests/bugcorpus.

@@ -5,3 +5,5 @@
 //
 // The functions do no I/O and do not modify their arguments.
 package placement
+
+// Tested in controller/controllertest.

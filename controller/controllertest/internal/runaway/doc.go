@@ -5,3 +5,5 @@
 // and time advances again. It is safe for concurrent use. A [Breakdown] reports this to the test, along with components that have exited in
 // the meantime.
 package runaway
+
+// Tested in controller/controllertest.

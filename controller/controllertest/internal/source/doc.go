@@ -6,3 +6,5 @@
 //
 // A Program is not modified after Load, and its results are in the order of the source.
 package source
+
+// Tested in controller/controllertest.

@@ -18,3 +18,5 @@
 // The package does no I/O, starts no goroutines and does not modify its arguments. A Schema is safe for concurrent use. Edits share
 // objects with each other: copy one before changing it.
 package vary
+
+// Tested in controller/controllertest and internal/tests/bugcorpus.

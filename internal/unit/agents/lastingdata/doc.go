@@ -10,3 +10,5 @@
 // In the last step, the unit of a perAgent set inherits the directory that its set has on the machine: see agentapi.DataTransfer.
 // A move to another machine is described at agentapi.DataMove.
 package lastingdata
+
+// Tested in agent and internal/tests/sets.

@@ -2,3 +2,5 @@
 //
 // The time of the last heartbeat is only in memory, so a control plane that starts or takes over gives every agent a whole timeout.
 package liveness
+
+// Tested in agent and internal/tests/sets.

@@ -10,3 +10,5 @@
 // No version of a unit gets data that a later one has written, unless it was ordered after that one (orders.go). Nothing else waits without
 // a limit, except for agents that have yet to report. Jobs wait until agents have had the time to report their results (results.go).
 package restores
+
+// Tested in agent and internal/tests/sets.

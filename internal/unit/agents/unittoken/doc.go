@@ -4,3 +4,5 @@
 // agent could not renew it without a quorum, and a container can outlive its agent. So no clock matters, and nothing is stored for a token.
 // It shares its keys with service account tokens, but not its issuer.
 package unittoken
+
+// Tested in agent and internal/tests/sets.
