@@ -1,3 +1,3 @@
-// Package layers holds no code that runs: its test is the import rules of the module. Each rule names a package, what
-// it may import of ours, and why, so that whoever breaks one reads the reason in the failure.
+// Package layers has only tests, which check the structure of the module: its three layers, what each block may link, and where heavy
+// dependencies may be imported. Each failure states the reason for its rule.
 package layers

@@ -1,6 +1,7 @@
 package layers_test
 
 import (
+	"fmt"
 	"go/parser"
 	"go/token"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -27,8 +29,30 @@ func TestImports(t *testing.T) {
 	all := imports(t, "../../..")
 	require.NotEmpty(t, all)
 	for _, imp := range all {
-		checkOurs(t, imp)
 		checkTheirs(t, imp)
+		if target, ok := inModule(imp.path); ok && !imp.test {
+			assert.NoError(t, checkOurs(imp.pkg, target))
+		}
+	}
+}
+
+func TestBlocksStandAlone(t *testing.T) {
+	direct := importGraph(t)
+	for _, pkg := range packages(t, "../../..") {
+		if layerOf(pkg) != blocks || isForTests(pkg) || under(pkg, "internal") {
+			continue
+		}
+		base, ok := longestPrefix(rules, pkg)
+		require.True(t, ok, "the block %q has no rule: add one, or assign it to a higher layer", pkg)
+		for reached, chain := range reachable(direct, path.Join(module, pkg)) {
+			target, ours := inModule(reached)
+			if !ours || isInternal(target) {
+				continue
+			}
+			if !under(target, base) && !rules[base].allows(target) {
+				t.Errorf("%s, but it links %s", rules[base].because, strings.ReplaceAll(chain, module+"/", ""))
+			}
+		}
 	}
 }
 
@@ -48,65 +72,67 @@ func TestInternalIsSortedByOwner(t *testing.T) {
 }
 
 func TestRulesMatter(t *testing.T) {
-	r, ok := ruleFor("scheduler/plugins")
-	require.True(t, ok)
-	require.False(t, r.allows("apiserver"), "a rule that allows everything checks nothing")
-	require.True(t, r.allows("scheduler"))
-}
-
-// TestClientsDoNotImportTheControlPlane holds whatever the rules allow.
-func TestClientsDoNotImportTheControlPlane(t *testing.T) {
-	for _, imp := range imports(t, "../../..") {
-		top, _, _ := strings.Cut(imp.pkg, "/")
-		if !imp.test && slices.Contains([]string{"cli", "container", "dashboard", "gateway"}, top) {
-			require.False(t, under(imp.path, module+"/internal/plane"),
-				"%q imports %q: what clients share with the control plane belongs below internal/unit", imp.pkg, imp.path)
-		}
+	require.NoError(t, checkOurs("agent", "controller"))
+	require.False(t, rules["scheduler"].allows("apiserver"), "a rule that allows everything checks nothing")
+	for _, forbidden := range [][2]string{
+		{"scheduler/plugins", "internal/unit/agentapi"},
+		{"internal/conn/tunnel", "agent"},
+		{"controlplane", ""},
+		{"cli", "cli/clustercli"},
+		{"dashboard", "internal/plane"},
+		{"internal/unit/agents", "internal/plane/membership"},
+		{"internal/unit/unitstate", "internal/rungroup"},
+		{"examples/jobs", "internal/files"},
+		{"kubelet", "runtime/runtimetest"},
+	} {
+		require.Error(t, checkOurs(forbidden[0], forbidden[1]), forbidden)
 	}
 }
 
-func checkOurs(t *testing.T, imp imported) {
-	target, ok := strings.CutPrefix(imp.path, module)
-	if !ok {
-		return
+// checkOurs returns an error if a package of this module must not import another one.
+func checkOurs(pkg, target string) error {
+	refuse := func(why string) error { return fmt.Errorf("%q must not import %q: %s", pkg, target, why) }
+	switch {
+	case standalone[pkg] != "":
+		return refuse(standalone[pkg])
+	case layerOf(target) > layerOf(pkg) && !under(target, "internal/tests"):
+		return refuse("that is in a higher layer")
+	case isForTests(target) && !isForTests(pkg) && pkg != "examples/simulate":
+		return refuse("that is for tests")
+	case under(pkg, "examples") && isInternal(target):
+		return refuse("examples use only what users can")
+	case isServerSide(target) && !assemblesControlPlane(pkg):
+		return refuse("of the control plane's packages, others may use only adminapi and problems")
 	}
-	target = strings.TrimPrefix(target, "/")
-	if imp.test || strings.HasSuffix(imp.pkg, "test") {
-		return // tests and ...test packages are leaves: they may import anything
+	return nil
+}
+
+func layerOf(pkg string) layer {
+	if base, ok := longestPrefix(layers, pkg); ok {
+		return layers[base]
 	}
-	if strings.HasSuffix(target, "test") && !slices.Contains([]string{"examples/simulate", "controller/controllertest/assets"}, imp.pkg) { // these are for tests, too
-		t.Errorf("%q imports %q: ...test packages are for tests", imp.pkg, target)
-	}
-	r, ok := ruleFor(imp.pkg)
-	if !ok {
-		t.Errorf("package %q has no rule: add it to internal/tests/layers with a reason", imp.pkg)
-		return
-	}
-	if target == "internal/files" && !under(imp.pkg, "examples") {
-		return // the one way to write and remove files
-	}
-	model := []string{"internal/unit/unitstate", "internal/unit/unitstatus", "internal/unit/unitneeds"}
-	if slices.Contains(model, target) && r.allows("agent") && !under(imp.pkg, "examples") {
-		return // the one way to read the state of a unit
-	}
-	if target == "internal/private" && !under(imp.pkg, "examples") {
-		return // the one way to keep a field out of the API
-	}
-	if (target == "internal/collection/ordered" || target == "internal/collection/syncmap") && !under(imp.pkg, "examples") {
-		return // the one way to keep these containers from being compiled in every importer
-	}
-	if target == "internal/conn/undecodable" && !under(imp.pkg, "examples") {
-		return // the one way to get past an object that cannot be decoded
-	}
-	if target == "internal/telemetry/origin" && !under(imp.pkg, "examples") {
-		return // the one way to say why a request is made
-	}
-	if (target == "internal/yamlfile" || target == "internal/files/textfile") && !under(imp.pkg, "examples") {
-		return // the one way to read hand-written input
-	}
-	if !r.allows(target) {
-		t.Errorf("%q must not import %q: %s", imp.pkg, target, r.because)
-	}
+	return blocks
+}
+
+// isForTests reports whether a package is a test kit or a suite, or is below one.
+func isForTests(pkg string) bool {
+	return under(pkg, "internal/tests") || strings.Contains(pkg+"/", "test/")
+}
+
+func isInternal(pkg string) bool { return slices.Contains(strings.Split(pkg, "/"), "internal") }
+
+func isServerSide(pkg string) bool {
+	return under(pkg, "internal/plane") && pkg != "internal/plane/adminapi" && pkg != "internal/plane/problems"
+}
+
+func assemblesControlPlane(pkg string) bool {
+	assembly := pkg == "" || pkg == "controlplane" || under(pkg, "internal/plane")
+	return assembly || isForTests(pkg)
+}
+
+// inModule returns an import path relative to this module, and whether it belongs to it.
+func inModule(importPath string) (string, bool) {
+	return strings.TrimPrefix(strings.TrimPrefix(importPath, module), "/"), under(importPath, module)
 }
 
 func checkTheirs(t *testing.T, imp imported) {
@@ -133,16 +159,14 @@ func checkTheirs(t *testing.T, imp imported) {
 	}
 }
 
-// ruleFor finds the rule of the longest path that covers pkg.
-func ruleFor(pkg string) (rule, bool) {
-	best, found := rule{}, false
-	for _, r := range rules {
-		covers := r.pkg == pkg || (r.pkg != "" && under(pkg, r.pkg))
-		if covers && (!found || len(r.pkg) > len(best.pkg)) {
-			best, found = r, true
+// longestPrefix returns the longest key of a table that is pkg or a directory above it.
+func longestPrefix[V any](table map[string]V, pkg string) (string, bool) {
+	for ; pkg != "."; pkg = path.Dir(pkg) {
+		if _, ok := table[pkg]; ok {
+			return pkg, true
 		}
 	}
-	return best, found
+	return "", false
 }
 
 func (r rule) allows(target string) bool {
@@ -151,7 +175,7 @@ func (r rule) allows(target string) bool {
 			return under(target, base)
 		}
 		return target == m
-	}) || (r.pkg != "" && target == r.pkg)
+	})
 }
 
 func under(p, base string) bool { return p == base || strings.HasPrefix(p, base+"/") }

@@ -10,13 +10,7 @@ import (
 
 // TestWhatProgramsLink follows the imports of the light packages through this module, on all operating systems.
 func TestWhatProgramsLink(t *testing.T) {
-	direct := map[string][]string{}
-	for _, imp := range imports(t, "../../..") {
-		if !imp.test {
-			pkg := path.Join(module, imp.pkg)
-			direct[pkg] = append(direct[pkg], imp.path)
-		}
-	}
+	direct := importGraph(t)
 	pods := append(ours("kubelet", "proxy", "runtime", "store/etcdapi", "apiserver/aggregation", "controller/deployment"),
 		"google.golang.org/grpc", "k8s.io/cri-api", "k8s.io/client-go")
 	database := append(ours("store"),
@@ -33,7 +27,6 @@ func TestWhatProgramsLink(t *testing.T) {
 		"reconcile":     append([]string{"k8s.io", "sigs.k8s.io"}, database...),
 		"agent":         slices.Concat(pods, database),
 		"container":     append(ours("apiserver/builtin", "proxy"), database...),
-		"apiserver":     ours("agent", "internal/unit/agentapi", "internal/unit"),
 		"controller":    slices.Concat(pods, database),
 		"scheduler":     slices.Concat(pods, database),
 
@@ -49,6 +42,18 @@ func TestWhatProgramsLink(t *testing.T) {
 	// The packages below apiserver include the client, so it cannot be banned with them.
 	require.Empty(t, reachable(direct, path.Join(module, "cli/agentcli"))[path.Join(module, "apiserver")], "an agent links no API server")
 	require.Contains(t, reachable(direct, path.Join(module, "controlplane")), "github.com/hashicorp/raft", "the walk must go deep")
+}
+
+// importGraph returns the imports of each package of this module, without those of tests.
+func importGraph(t *testing.T) map[string][]string {
+	direct := map[string][]string{}
+	for _, imp := range imports(t, "../../..") {
+		if !imp.test {
+			pkg := path.Join(module, imp.pkg)
+			direct[pkg] = append(direct[pkg], imp.path)
+		}
+	}
+	return direct
 }
 
 func ours(packages ...string) []string {
