@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034
-# The Kubernetes release after that of go.mod. CONTRIBUTING.md has the steps for changing it.
+# The Kubernetes release after that of go.mod. RELEASING.md has the steps for changing it.
 next_kubernetes=v0.38.0
 
 # next_modules prints the k8s.io modules of Keelson's go.mod that are released with Kubernetes, at the next release.
