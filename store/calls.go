@@ -45,24 +45,28 @@ func cancelAfter(ctx context.Context, limit time.Duration) (context.Context, con
 	}
 }
 
-// Answer implements handler.
+// Answer implements handler. It serves a call of another member; the constants above describe each request and response.
 func (m *member) Answer(ctx context.Context, from string, kind byte, content []byte) []byte {
 	refused := []byte{1}
+	// The transport accepts calls before Raft has started.
 	m.mu.Lock()
 	started := m.raft != nil
 	m.mu.Unlock()
 	if !started {
 		return refused
 	}
-	if kind == callTell { // the response also reports that this member has stopped, and why
+
+	// A member that has stopped still serves these two calls, whose responses tell the others that it has.
+	if kind == callTell {
 		return m.hear(from, content)
 	}
-	if kind == callIntroduce { // likewise
+	if kind == callIntroduce {
 		return m.respondToIntroduction(from, content)
 	}
 	if m.failure() != nil {
 		return refused
 	}
+
 	switch kind {
 	case callPropose:
 		if len(content) < 8 || !m.admits(binary.BigEndian.Uint64(content), content[8:]) {
@@ -78,6 +82,7 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 	case callReadIndex:
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
+		// A caller that is in this member's term counts toward the quorum that confirms the leadership.
 		known := uint64(0) // no leader has term 0
 		if len(content) == 8 {
 			known = binary.BigEndian.Uint64(content)
@@ -93,6 +98,7 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 		}
 		return refused
 	case callConfirm:
+		// A leader asks before it serves a read. If a quorum is still in its term, no later leader can have committed anything.
 		if len(content) != 8 || binary.BigEndian.Uint64(content) != m.currentTerm() {
 			return refused
 		}
@@ -118,16 +124,21 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 		if d.Err != nil {
 			return refused
 		}
+
+		// A member's announcement of its own address is automatic, so move checks it before it replaces an address that works.
 		var err error
 		if p := (Peer{string(name), string(d.Rest)}); change == memberAnnounce && p.Name == from {
 			err = m.move(p)
 		} else {
 			err = m.changeHere(change, p)
 		}
+
+		// The caller must know whether a failed change can still take effect: only changeFailed leaves that open.
 		switch {
 		case err == nil:
 			return []byte{changeDone}
 		case errors.Is(err, errUnchanged):
+			// For memberSync, the notice tells the caller how far it has to catch up.
 			return m.notice([]byte{changeDone, 0})
 		case errors.Is(err, ErrMember):
 			return append([]byte{changeRejected}, err.Error()...)
