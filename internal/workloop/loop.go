@@ -155,6 +155,7 @@ func (l *Loop[K, C]) process(ctx context.Context, t *task[K, C], o *outcome) {
 	}
 }
 
+// call runs Config.Reconcile, and turns a panic into an error.
 func (l *Loop[K, C]) call(loop context.Context, t *task[K, C]) (_ Result, err error) {
 	ctx, req := loop, t.Request
 	if l.cfg.Begin != nil {
@@ -162,16 +163,20 @@ func (l *Loop[K, C]) call(loop context.Context, t *task[K, C]) (_ Result, err er
 		ctx, end = l.cfg.Begin(ctx, req)
 		defer func() { end(err) }()
 	}
+
 	if l.cfg.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, l.cfg.Timeout, errTimeout)
 		defer func() {
 			cancel()
+			// The cause tells this timeout from a deadline of the loop's own context.
 			if errors.Is(context.Cause(ctx), errTimeout) {
 				l.metrics.timedOut()
 			}
 		}()
 	}
+
+	// This is deferred last so that it runs first: the function that Begin returned must see a panic as an error.
 	defer func() {
 		p := recover()
 		if p == nil {
@@ -180,6 +185,8 @@ func (l *Loop[K, C]) call(loop context.Context, t *task[K, C]) (_ Result, err er
 		l.panics.Add(1)
 		l.metrics.panicked()
 		err = fmt.Errorf("reconcile of %s panicked: %v\n%s", l.cfg.Display(req.Key), p, debug.Stack())
+
+		// A panic is never silent. Without a logger, it goes to the standard log, once for each streak of failures.
 		if !l.cfg.Logger.Core().Enabled(zap.WarnLevel) {
 			if s := t.failing(); !s.panicked {
 				s.panicked = true
@@ -189,6 +196,7 @@ func (l *Loop[K, C]) call(loop context.Context, t *task[K, C]) (_ Result, err er
 			l.cfg.Logger.Warn("panic while stopping", zap.Error(err))
 		}
 	}()
+
 	return l.cfg.Reconcile(ctx, req)
 }
 
@@ -221,11 +229,15 @@ func (l *Loop[K, C]) plan(t *task[K, C], o *outcome) {
 		it.causes, it.queued = l.merge(t.Causes, it.causes), t.queued
 		return
 	}
+
 	it.restUntil = 0
 	it.hangLogged = it.hangLogged && l.hung(it, o.ended)
 	if o.MinInterval > 0 {
 		it.restUntil = o.ended.add(o.MinInterval)
 	}
+
+	// From here on, again is the delay until the reconcile that this outcome asks for, or 0. An error has no RequeueAfter: process has
+	// cleared its Result. A terminal error is not retried, so it resets the backoff, but it still extends the streak that Troubles reports.
 	again := max(0, o.RequeueAfter)
 	if again > 0 {
 		l.schedule(it, delay[K, C]{at: o.ended.add(again), cause: l.cfg.Requeued})
@@ -240,11 +252,15 @@ func (l *Loop[K, C]) plan(t *task[K, C], o *outcome) {
 	} else {
 		l.endStreak(it)
 	}
+
+	// If another reconcile comes sooner, that one schedules the resync. A key that is gone gets none, or it would stay forever.
 	resync := l.cfg.Resync
 	resyncComesFirst := resync > 0 && (again == 0 || again > resync)
 	if resyncComesFirst && (o.exists || it.holders > 0) {
 		l.schedule(it, delay[K, C]{at: o.ended.add(resync), cause: l.cfg.Resynced, priority: l.cfg.ResyncPriority})
 	}
+
+	// A key that is gone and needs no further reconcile loses its record, so that retire can free its item.
 	keep := it.holders > 0 || o.Message != ""
 	if l.cfg.Exists != nil {
 		keep = o.exists && !it.dropped

@@ -23,6 +23,8 @@ func Prefix[K comparable](s *store.Store, prefix string, key func(name string) K
 		if s == nil || prefix == "" || key == nil {
 			return reconcile.Terminal(errors.New("storeloop.Prefix needs a store, a prefix that is not empty, and a key function"))
 		}
+
+		// The linearizable read brings this member up to date, so that the initial listing is not one of a member that lags behind.
 		if err := awaitQuorum(ctx, s); err != nil {
 			return err
 		}
@@ -34,22 +36,25 @@ func Prefix[K comparable](s *store.Store, prefix string, key func(name string) K
 		defer func() { _ = w.Close() }()
 		requests := &catchUp{store: s, watcher: w}
 		keys.OnCatchUp(requests.add)
-		counts := map[K]int{} // of the store's keys behind each key
+
+		counts := map[K]int{} // for each key of the loop, the number of the store's keys that map to it
 		for {
 			batch, err := w.Next(ctx)
-			if errors.Is(err, store.ErrClosed) { // either the store is closed, or it has received a snapshot
+			if errors.Is(err, store.ErrClosed) {
+				// The store is closed, which is terminal, or has received a snapshot, which only needs a new listing. A read tells which.
 				return cmp.Or(awaitQuorum(ctx, s), err)
 			}
 			if err != nil {
 				return err
 			}
+
 			// Counting the whole batch first keeps a key in existence when one transaction moves it.
 			changed := make([]K, len(batch.Events))
 			for i, e := range batch.Events {
 				changed[i] = key(string(e.KV.Key[len(prefix):]))
 				if e.Type == store.EventDelete {
 					counts[changed[i]]--
-				} else if batch.Initial || e.KV.Version == 1 {
+				} else if batch.Initial || e.KV.Version == 1 { // an update of an existing key must not count it again
 					counts[changed[i]]++
 				}
 			}
@@ -61,6 +66,8 @@ func Prefix[K comparable](s *store.Store, prefix string, key func(name string) K
 					keys.Remove(k)
 				}
 			}
+
+			// Both tell the loop that a key which has not been reported does not exist, so they come after the keys of the batch.
 			if batch.Initial {
 				keys.Complete()
 			}
