@@ -54,6 +54,9 @@ func defaultsCost(v any, n *node) (cost int64) {
 	if n == nil || !n.hasDefaults {
 		return 0
 	}
+
+	// within adds the cost for a field or an item, and reports whether the sum is still within the limit. It need not descend into a
+	// default: defCost includes the defaults inside it.
 	within := func(v any, c *node) bool {
 		defaulted := v == nil && c != nil && c.hasDef && !c.nullable
 		if defaulted {
@@ -63,6 +66,8 @@ func defaultsCost(v any, n *node) (cost int64) {
 		}
 		return cost <= footprint.MaxCost
 	}
+
+	// These cases must mirror those of applyDefaults, or an object could grow beyond the limit unnoticed.
 	switch v := v.(type) {
 	case map[string]any:
 		for _, name := range n.defaulted {
@@ -89,6 +94,8 @@ func defaultsCost(v any, n *node) (cost int64) {
 			}
 		}
 	}
+
+	// The cap keeps the sums of nested defaults from overflowing.
 	return min(cost, footprint.MaxCost+1)
 }
 

@@ -108,7 +108,7 @@ func (w *ruleWalk) value(t *ruleTree, at trail, v, old any, known bool, around c
 	}
 }
 
-// level evaluates the rules of one schema.
+// level evaluates the rules of one schema. Its errors have the wording of kube-apiserver's.
 func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) {
 	fail := func(format string, args ...any) {
 		w.errs = append(w.errs, field.Invalid(at.path(w.base), t.node.typ, fmt.Sprintf(format, args...)))
@@ -117,18 +117,23 @@ func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) 
 		fail("rule compiler initialization error: failed to convert to declType for CEL validation rules")
 		return
 	}
+
 	lookup := func(variable string) any {
 		if variable == self {
 			return v
 		}
 		return old
 	}
+
+	// Ratcheting excuses an unchanged value, but never from a transition rule: such a rule may demand that the value changes.
 	isExcused := w.onlyChanges && around.unchanged()
 	for i := range t.rules {
 		r := &t.rules[i]
 		if isExcused && !r.transition {
 			continue
 		}
+
+		// A transition rule applies only to a value that has a predecessor, unless it sets optionalOldSelf.
 		optional := r.OptionalOldSelf != nil && *r.OptionalOldSelf
 		lacksOldSelf := r.transition && old == nil && !optional
 		if w.budget < 0 || strings.TrimSpace(r.Rule) == "" || lacksOldSelf {
@@ -138,12 +143,17 @@ func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) 
 			fail("rule compile error: %v", r.err)
 			continue
 		}
+
+		// The fast path can only confirm a rule, so anything else falls through to the interpreter. It also overestimates the cost: if that
+		// exhausts the budget, run discards this walk and repeats it without the fast path.
 		if !w.exact {
 			holds, cost := r.program.Holds(lookup)
 			if w.budget -= cost; holds {
 				continue
 			}
 		}
+
+		// optionalOldSelf wraps oldSelf for the rule alone. Its messageExpression gets the plain variables.
 		variables := map[string]any{self: celValue(t.view, v)}
 		if old != nil && t.transition {
 			variables[oldSelf] = celValue(t.view, old)
@@ -152,6 +162,8 @@ func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) 
 		if optional {
 			given = map[string]any{self: variables[self], oldSelf: expr.Optional(variables[oldSelf])}
 		}
+
+		// Either cost limit ends the whole walk, through a negative budget. Any other error fails only this rule.
 		ok, cost, err := r.program.Eval(context.Background(), given)
 		switch w.budget -= cost; {
 		case w.budget < 0:
@@ -164,7 +176,9 @@ func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) 
 		case err != nil:
 			fail("%v evaluating rule: %v", err, r.name())
 		case ok != true:
-			if e := w.broken(t.node, r, at.path(w.base), v, variables); w.ratchet && !r.transition && around.unchanged() {
+			e := w.broken(t.node, r, at.path(w.base), v, variables)
+			ratcheted := w.ratchet && !r.transition && around.unchanged()
+			if ratcheted {
 				w.warnings = append(w.warnings, e.Error())
 			} else {
 				w.errs = append(w.errs, e)

@@ -194,6 +194,9 @@ func (c jsonCopiers) appendFields(fields []jsonField, t reflect.Type, index []in
 	for f := range t.Fields() {
 		tag, at := strings.Split(f.Tag.Get("json"), ","), slices.Concat(index, f.Index)
 		name, options := tag[0], tag[1:]
+
+		// With omitzero, the encoder asks the type's IsZero method, which may drop a value that differs from the zero value. The copiers
+		// know that rule only for times and quantities.
 		_, decidesZero := reflect.PointerTo(f.Type).MethodByName("IsZero")
 		if f.Type.Kind() == reflect.Pointer {
 			_, decidesZero = f.Type.MethodByName("IsZero")
@@ -201,13 +204,15 @@ func (c jsonCopiers) appendFields(fields []jsonField, t reflect.Type, index []in
 		isTime := f.Type == reflect.TypeFor[metav1.Time]() || f.Type == reflect.TypeFor[*metav1.Time]()
 		isQuantity, omitsZero := f.Type == reflect.TypeFor[resource.Quantity](), slices.Contains(options, "omitzero")
 		omitsByUnknownRule := omitsZero && decidesZero && !isTime && !isQuantity
+
 		switch {
 		case f.Tag.Get("json") == "-", !f.IsExported() && !f.Anonymous:
-			continue
+			continue // not in the JSON, so it stays zero in the copy
 		case !f.IsExported(), f.Anonymous && f.Type.Kind() != reflect.Struct, strings.TrimLeft(name, nameCharacters) != "",
 			slices.Contains(options, "string"), omitsByUnknownRule:
+			// Reflection cannot set the field, or the encoder treats it specially. Falling back to the encoder is always correct.
 			return nil, false
-		case f.Anonymous && name == "":
+		case f.Anonymous && name == "": // its fields are members of the outer object
 			if fields, ok = c.appendFields(fields, f.Type, at); !ok {
 				return nil, false
 			}
@@ -215,9 +220,13 @@ func (c jsonCopiers) appendFields(fields []jsonField, t reflect.Type, index []in
 		case name == "":
 			name = f.Name
 		}
+
+		// Of several fields with one name, the encoder keeps at most one, by depth and tags. Leave that choice to it.
 		if slices.ContainsFunc(fields, func(other jsonField) bool { return other.name == name }) {
 			return nil, false
 		}
+
+		// With omitempty, an empty slice or map is not encoded, so it must be nil in the copy.
 		collection := f.Type.Kind() == reflect.Slice || f.Type.Kind() == reflect.Map
 		field := jsonField{name: name, index: at, dropsEmpty: collection && slices.Contains(options, "omitempty"), copy: c.of(f.Type)}
 		if isQuantity && omitsZero {
