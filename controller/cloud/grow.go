@@ -74,6 +74,8 @@ func grow(sim Simulation, pending []*corev1.Pod, offers []*offer, room int) grow
 		g.pods = append(g.pods, pods...)
 		room -= nodes
 	}
+
+	// The nodes that a minimum size requires are added in any case. They come first, so that pending pods can use them.
 	for _, o := range offers {
 		n := min(o.Min-o.Size, room)
 		if n <= 0 || o.refused != "" {
@@ -87,6 +89,8 @@ func grow(sim Simulation, pending []*corev1.Pod, offers []*offer, room int) grow
 		}
 		add(o, n, nil)
 	}
+
+	// A pod that fits on an existing node, or on one of those, needs no scale-up. It stays placed, so that its capacity is taken.
 	var rest []*corev1.Pod
 	known := refusals{}
 	for _, p := range pending {
@@ -100,6 +104,9 @@ func grow(sim Simulation, pending []*corev1.Pod, offers []*offer, room int) grow
 		}
 		rest = append(rest, p)
 	}
+
+	// In each round, every group packs the remaining pods into its own copy of the simulation, and only the best copy is kept. That
+	// places at least one pod, so the loop ends.
 	for len(rest) > 0 {
 		var best *packing
 		why := map[types.UID]string{}
@@ -116,6 +123,8 @@ func grow(sim Simulation, pending []*corev1.Pod, offers []*offer, room int) grow
 				best = p
 			}
 		}
+
+		// No group takes any of these pods, so each has a reason from every group.
 		if best == nil {
 			for _, p := range rest {
 				plan.waiting[p.UID] = cmp.Or(why[p.UID], "there is no group of nodes")
@@ -152,7 +161,8 @@ func (p *packing) better(than *packing) bool {
 	return cmp.Or(cmp.Compare(p.waste, than.waste), cmp.Compare(len(than.pods), len(p.pods)), cmp.Compare(p.group.Name, than.group.Name)) < 0
 }
 
-// pack places pods on new nodes, and adds a node whenever a pod fits on none of them.
+// pack places pods on new nodes, and adds a node whenever a pod fits on none of them. grown is the number of nodes that the plan
+// adds to the group already.
 func pack(sim Simulation, pods []*corev1.Pod, o *offer, grown, room int) *packing {
 	out := &packing{group: o, after: sim, why: map[types.UID]string{}}
 	fresh := map[string]bool{}
@@ -162,17 +172,22 @@ func pack(sim Simulation, pods []*corev1.Pod, o *offer, grown, room int) *packin
 		out.rest = append(out.rest, p)
 		out.why[p.UID] = why
 	}
+
 	for _, p := range pods {
 		if why, ok := known.of(p); ok {
 			refuse(p, why)
 			continue
 		}
+
+		// Only the new nodes are tried: grow has found that the pod fits on no other.
 		if out.nodes > 0 {
 			if after, node, _ := out.after.Place(p, on); node != "" {
 				out.after, out.pods = after, append(out.pods, p)
 				continue
 			}
 		}
+
+		// The pod needs another node. The simulation keeps that node only if the pod fits on it, next to the pods of DaemonSets.
 		why := o.refused
 		switch size := o.Size + grown + out.nodes; {
 		case why != "":
@@ -196,6 +211,8 @@ func pack(sim Simulation, pods []*corev1.Pod, o *offer, grown, room int) *packin
 		known.add(p, why)
 		refuse(p, why)
 	}
+
+	// The pods of DaemonSets count as use, once for each node.
 	if out.nodes > 0 {
 		all := slices.Clone(out.pods)
 		for range out.nodes {

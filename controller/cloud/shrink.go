@@ -129,11 +129,14 @@ func idle(sim Simulation, candidates []*candidate, budgets []budget, utilization
 		}
 		return -1
 	})
+
+	// The choice is greedy: each candidate is tested against the simulation and the budgets that the earlier choices have left.
 	budgets = slices.Clone(budgets)
 	var out []*candidate
 	needed, leaving := map[string]bool{}, map[string]bool{}
 	on := func(name string) bool { return !leaving[name] && stays(name) }
 	for _, c := range candidates {
+		// A node that takes the pods of a chosen one must stay. Its own list of pods lacks them, so nothing would find them a place again.
 		if needed[c.node.Name] || c.node.Annotations[keepNode] == "true" {
 			continue
 		}
@@ -141,6 +144,8 @@ func idle(sim Simulation, candidates []*candidate, budgets []budget, utilization
 		if !c.underused(utilization) || why != "" {
 			continue
 		}
+
+		// Every pod must fit elsewhere. The trial runs on a copy, so a failure leaves sim as it was.
 		leaving[c.node.Name] = true
 		after, took := sim.Without(c.node.Name), map[string]bool{}
 		for _, p := range move {
@@ -155,6 +160,8 @@ func idle(sim Simulation, candidates []*candidate, budgets []budget, utilization
 			delete(leaving, c.node.Name)
 			continue
 		}
+
+		// The node can be removed. Charge its evictions, so that the chosen nodes together stay within each budget.
 		for i := range budgets {
 			for _, p := range move {
 				if budgets[i].protects(p) {

@@ -61,8 +61,11 @@ func (r *nodeGroups) look(groups []NodeGroup, now elapsed.Instant) *view {
 		}
 		v.settled[n.Name] = started(n) && taint(n, Leaving) == nil
 	}
+
+	// Both maps are rebuilt on every call, so that they forget the machines that are gone.
 	unused := map[string]bool{}
 	missing, absent := map[machine]time.Time{}, 0
+	// waitFor accounts for n machines that are not nodes yet: they count as starting until StartWithin has passed, and then as late.
 	waitFor := func(o *offer, m machine, n int) {
 		since, ok := r.missing[m]
 		if !ok {
@@ -76,20 +79,27 @@ func (r *nodeGroups) look(groups []NodeGroup, now elapsed.Instant) *view {
 		v.starting[o.Name] += n
 		absent += n
 	}
+
 	for _, g := range groups {
 		o := &offer{NodeGroup: g}
 		v.offers = append(v.offers, o)
 		if n := g.Size - len(g.Instances); n > 0 {
+			// The cloud has yet to create these. The size is part of the key, so each scale-up gets the full time.
 			waitFor(o, machine{g.Name, "", g.Size}, n)
 		}
 		for _, id := range g.Instances {
 			n := byID[id]
+
+			// An instance without a node may have been one, and hold the data of a local volume. That is ruled out only if it appeared
+			// after this worker's first call, and has had no node since.
 			wasUnused, known := r.unused[id]
-			unused[id] = n == nil && (wasUnused || (!known && r.unused != nil))
+			justAppeared := !known && r.unused != nil
+			unused[id] = n == nil && (wasUnused || justAppeared)
 			if n == nil {
 				waitFor(o, machine{group: g.Name, id: id}, 1)
 				continue
 			}
+
 			c := &candidate{node: n, group: o, pods: r.placed.On(n.Name), since: r.idle[n.Name]}
 			switch {
 			case taint(n, Leaving) != nil:
@@ -97,13 +107,15 @@ func (r *nodeGroups) look(groups []NodeGroup, now elapsed.Instant) *view {
 				v.leaving[g.Name]++
 			case started(n):
 				v.candidates = append(v.candidates, c)
-				r.seen[g.Name] = example{n, daemonsOf(c.pods), g.Template}
+				r.seen[g.Name] = example{n, daemonsOf(c.pods), g.Template} // predicts the group's next node
 			case now.Since(n.CreationTimestamp.Time) < r.cfg.StartWithin:
 				v.starting[g.Name]++
-			default:
+			default: // it is not ready and no longer new, so it may be removed, but is no example
 				v.candidates = append(v.candidates, c)
 			}
 		}
+
+		// An expired pause is kept for a while, so that the next failure continues the backoff.
 		if p, ok := r.pauses[g.Name]; ok {
 			if now.Before(p.until) {
 				o.refused = "it did not grow when it was to, and pauses"
@@ -112,8 +124,10 @@ func (r *nodeGroups) look(groups []NodeGroup, now elapsed.Instant) *view {
 			}
 		}
 	}
+
 	r.missing, r.unused = missing, unused
 	if r.cfg.MaxNodes > 0 {
+		// Machines that are on their way count too, or successive calls could together exceed MaxNodes.
 		v.room = max(0, r.cfg.MaxNodes-len(nodes)-absent)
 	}
 	return v

@@ -58,7 +58,7 @@ type proposal struct {
 }
 
 // fit computes how many pods would meet the target. Pods without metrics dampen the change, but never reverse its direction. Pods that are
-// not ready yet neither cause a scale-down nor count as busy.
+// not ready yet neither cause a scale-down nor count as busy. It adds the assumed usage of such pods to l.used.
 func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 	if len(l.used) == 0 {
 		return proposal{}, errors.New("nothing was measured of pods that are ready")
@@ -67,6 +67,8 @@ func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 	if err != nil {
 		return proposal{}, err
 	}
+
+	// The proposal always reports the measured usage, never the assumed one. Unready pods matter only to a scale-up.
 	stay := proposal{current, average, percent}
 	growing := len(g.unready) > 0 && ratio > 1
 	if !growing && len(g.missing) == 0 {
@@ -75,6 +77,8 @@ func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 		}
 		return proposal{ceil(ratio * float64(len(l.used))), average, percent}, nil
 	}
+
+	// Assume the usage that argues against the change: none for a scale-up, and at least the target for a scale-down.
 	if ratio != 1 {
 		for _, name := range g.missing {
 			l.used[name] = 0
@@ -84,10 +88,14 @@ func (l load) fit(current int32, g groups, t tolerance) (proposal, error) {
 		}
 	}
 	if growing {
+		// These will take a share of the load soon, so they count as idle capacity.
 		for _, name := range g.unready {
 			l.used[name] = 0
 		}
 	}
+
+	// Change the scale only if the cautious estimate agrees. The count can contradict the ratio when the number of pods differs from
+	// current, as during a rolling update.
 	again, _, _, err := l.ratio()
 	if err != nil {
 		return proposal{}, err

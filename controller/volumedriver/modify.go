@@ -44,10 +44,13 @@ func (d *driver) modify(ctx context.Context, key controller.Key) (controller.Res
 	}
 	v, ok := d.volumes.Get("", c.Spec.VolumeName)
 	target := text(c.Spec.VolumeAttributesClassName)
+	// A claim that returns to its current class after an attempt at another is not up to date: the attempt may have changed the volume.
 	upToDate := target == "" || (target == text(c.Status.CurrentVolumeAttributesClassName) && c.Status.ModifyVolumeStatus == nil)
 	if !ok || !d.isVolumeOf(v, c) || upToDate {
 		return controller.Result{}, nil
 	}
+
+	// Record the attempt before calling the driver, so that the status shows it even if this process exits during the call.
 	class, ok := d.attributes.Get("", target)
 	state, why := corev1.PersistentVolumeClaimModifyVolumeInProgress, ""
 	switch {
@@ -59,10 +62,11 @@ func (d *driver) modify(ctx context.Context, key controller.Key) (controller.Res
 	if err := d.setStatus(ctx, c, func(s *corev1.PersistentVolumeClaimStatus) { modifies(s, target, state, why) }); err != nil {
 		return controller.Result{}, err
 	}
-	if why != "" { // another class triggers a reconcile
+	if why != "" { // no retry: the creation of the class, or a change of the claim, triggers a reconcile
 		d.recorder.Event(c, corev1.EventTypeWarning, "VolumeModifyFailed", "%s", why)
 		return controller.Result{}, nil
 	}
+
 	if err := d.callModify(ctx, v, class); err != nil {
 		if ctx.Err() != nil {
 			return controller.Result{}, err
@@ -71,11 +75,16 @@ func (d *driver) modify(ctx context.Context, key controller.Key) (controller.Res
 		if csivolume.IsInfeasible(err) {
 			state = corev1.PersistentVolumeClaimModifyVolumeInfeasible
 		}
-		if told := d.setStatus(ctx, c, func(s *corev1.PersistentVolumeClaimStatus) { modifies(s, target, state, err.Error()) }); told != nil || !csivolume.IsInfeasible(err) {
+		// A failure is retried with backoff. A request that the driver will reject again waits much longer, once the status shows it.
+		statusErr := d.setStatus(ctx, c, func(s *corev1.PersistentVolumeClaimStatus) { modifies(s, target, state, err.Error()) })
+		if statusErr != nil || !csivolume.IsInfeasible(err) {
 			return controller.Result{}, err
 		}
 		return controller.Result{RequeueAfter: infeasibleRetry, Message: err.Error()}, nil
 	}
+
+	// The volume is written before the claim, whose status ends the retries. If either write fails, the driver gets the same call again,
+	// which CSI requires to be idempotent.
 	if _, err := d.volumeClient.Mutate(ctx, "", v.Name, func(now *corev1.PersistentVolume) error {
 		if now.UID == v.UID {
 			now.Spec.VolumeAttributesClassName = &target
