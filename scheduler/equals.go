@@ -44,6 +44,11 @@ func nth(all []equals, n int) uint64 {
 	if len(all) == 1 && len(all[0].out) == 0 {
 		return all[0].in[n]
 	}
+
+	// Merging the lists would take time in proportion to the number of targets. Seats are uniformly distributed hashes, so the wanted one
+	// is near n/total of their range. Each list gets a cursor there.
+	//
+	// Invariant: the cursors split all lists at the same value, and passed is the number of seats before them that are not in out.
 	total, passed := 0, 0
 	for _, e := range all {
 		total += e.len()
@@ -55,6 +60,8 @@ func nth(all []equals, n int) uint64 {
 		places[i] = place{before(e.in, guess), before(e.out, guess)}
 		passed += places[i].in - places[i].out
 	}
+
+	// If the guess was too high, step back over the largest seat before the cursors. A seat in out was never counted.
 	for passed > n {
 		last := -1
 		for i, p := range places {
@@ -69,6 +76,8 @@ func nth(all []equals, n int) uint64 {
 			passed--
 		}
 	}
+
+	// Step forward over the smallest seat after the cursors, until exactly n lie before it.
 	for {
 		next := -1
 		for i, p := range places {

@@ -149,6 +149,8 @@ func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 		out.calls, g.asked = calls, true
 		return out, nil
 	}
+
+	// The shape and its overlay each have a position in the journal. The overlay serves fewer units, so it can be further behind.
 	d := &g.demand
 	sh := g.shapes[string(d.key)]
 	if sh == nil {
@@ -158,17 +160,20 @@ func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 	if p != nil {
 		seen = min(seen, p.seen)
 	}
+	// The cache was unlocked since ask. If the terms of placed units have changed meanwhile, the demand may name the wrong peers.
 	if !c.view(u, seen, g.whole, &d.peers, p == nil, &g.view) || g.view.terms != g.terms {
 		return nil, nil
 	}
 	if p == nil && len(g.view.peered) > 0 {
 		p = &peered{members: make(map[int]peeredMember)}
 	}
+
 	if !g.update(sh, p, u) {
-		delete(g.shapes, string(d.key))
+		delete(g.shapes, string(d.key)) // it may be half updated
 		return nil, nil
 	}
 	g.keep(sh, p)
+
 	g.shape, g.overlay = sh, p
 	out := NewCycle(u, sh.snapshot(p))
 	out.Snapshot.Nominated = g.view.nominated
@@ -176,15 +181,20 @@ func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 	return out, g.view.whole
 }
 
-// ask computes the demand, reusing its memory.
+// ask computes the demand, reusing its memory. It returns false if a plugin cannot group the unit.
+//
+// Units with the same key share a shape, and those that also agree in more share an overlay. Whatever a plugin depends on must be in one
+// of the two, or a unit would be placed by the results for another. Where possible it goes into more, since an overlay is cheaper.
 func (g *groups) ask(u *Unit, c *cache, calls onPanic) (ok bool) {
 	d := &g.demand
 	d.concern = g.concern(u, c)
 	d.key, d.more, d.groupings = binary.AppendUvarint(d.key[:0], u.key.kindIndex()), d.more[:0], d.groupings[:0]
 	d.peers = peers{about: d.concern.terms, matched: d.peers.matched[:0], kept: c.keeps()}
+	// The priority decides which nominations the unit must respect. Without any, it would only prevent sharing.
 	if d.more = strconv.AppendBool(d.more, d.peers.kept); d.peers.kept {
 		d.more = binary.AppendVarint(d.more, int64(u.Priority()))
 	}
+
 	for i := range g.askers {
 		a := &g.askers[i]
 		v := calls.call(a.name, "Group", func() *Verdict {
@@ -197,17 +207,21 @@ func (g *groups) ask(u *Unit, c *cache, calls onPanic) (ok bool) {
 		if v != nil || !ok {
 			return false
 		}
+
 		grouping := &d.groupings[i]
 		unit := grouping.Unit
 		if grouping.Siblings {
 			d.peers.owner = u.owner()
 		}
 		if grouping.Peers != nil {
+			// The plugin's full view of the unit matters only on targets with peers. The shape gets the part that matters on the others.
 			d.more, unit = appendString(d.more, unit), grouping.Peers.Unit
 			d.peers.matched = append(d.peers.matched, grouping.Peers.Terms...)
 		}
 		d.key = binary.AppendUvarint(appendString(d.key, unit), uint64(len(grouping.Counts)))
 	}
+
+	// The terms of placed units split all targets by their topology keys. Their IDs select the overlay: the targets that run those units.
 	for _, domain := range d.concern.domains {
 		d.key = appendString(d.key, domain)
 	}
@@ -277,12 +291,15 @@ func (g *groups) update(sh *shape, p *peered, u *Unit) (ok bool) {
 			ok = false
 		}
 	}()
+
+	// The shape comes first, because the overlay refines its classes.
 	c := NewCycle(u, &Snapshot{})
 	for _, ch := range g.view.changed {
 		for ch.slot >= len(sh.members) {
 			sh.members = append(sh.members, member{})
 		}
 		m := &sh.members[ch.slot]
+		// The cache replaces a target whenever it changes, so the same pointer means the same state.
 		if m.target == ch.now {
 			continue
 		}
@@ -297,6 +314,8 @@ func (g *groups) update(sh *shape, p *peered, u *Unit) (ok bool) {
 	if p == nil {
 		return true
 	}
+
+	// A new overlay starts from all targets with peers. An existing one follows the changes, which include targets that lost their last.
 	changed := g.view.changed
 	if p.seen == 0 {
 		changed = g.view.peered
@@ -313,8 +332,9 @@ func (g *groups) update(sh *shape, p *peered, u *Unit) (ok bool) {
 	return true
 }
 
-// rate finds the class of a target, and its rank in that class.
+// rate finds the class of a target, and its rank in that class. It returns false if a filter fails or a score is out of range.
 func (g *groups) rate(sh *shape, c *Cycle, m *member) bool {
+	// Only filters without Grouping.Target can run here. The others need their PreFilter, and run in the cycle, once for each class.
 	fits := true
 	for i := 0; i < len(g.askers) && fits; i++ {
 		if a := &g.askers[i]; a.filter != nil && g.demand.groupings[i].Target == nil {
@@ -326,6 +346,9 @@ func (g *groups) rate(sh *shape, c *Cycle, m *member) bool {
 			}
 		}
 	}
+
+	// The key holds all that a plugin can tell about the target, so that one member can stand for its class. The hostname itself is left
+	// out, or every target would be a class of its own.
 	bare := g.strip(m.target)
 	_, named := m.target.Node.Labels[corev1.LabelHostname]
 	key := strconv.AppendBool(strconv.AppendBool(sh.key[:0], fits), named)
@@ -336,17 +359,21 @@ func (g *groups) rate(sh *shape, c *Cycle, m *member) bool {
 			key = appendString(strconv.AppendBool(key, ok), value)
 		}
 		if grouping.Siblings || grouping.Peers != nil {
+			// The shape serves units with different peers, so it sees the target without any. rateByPeers adds them.
 			key = appendString(key, grouping.alone(bare))
 			continue
 		}
+
 		sh.count(m, a.name, grouping)
 		switch {
 		case grouping.Target != nil:
 			key = appendString(key, grouping.Target(m.target))
-		case a.score == nil || !fits:
+		case a.score == nil || !fits: // no score to tell it from others
 		case a.normalizes:
+			// The final score depends on those of the other targets, so only targets with the same raw score are interchangeable.
 			key = binary.AppendVarint(key, a.score.Score(c, m.target))
 		default:
+			// This score is final. It ranks the target within its class, so that classes do not multiply with every level of usage.
 			given := a.score.Score(c, m.target)
 			if given < 0 || given > MaxScore {
 				return false
@@ -354,10 +381,13 @@ func (g *groups) rate(sh *shape, c *Cycle, m *member) bool {
 			m.rank += a.weight * given
 		}
 	}
+
+	// A placed unit's affinity term treats all targets of one topology domain alike, and different domains differently.
 	for _, topologyKey := range sh.domains {
 		domain, ok := m.target.Node.Labels[topologyKey]
 		key = appendString(strconv.AppendBool(key, ok), domain)
 	}
+
 	sh.key = key
 	m.class = sh.of(key)
 	return true
@@ -366,12 +396,16 @@ func (g *groups) rate(sh *shape, c *Cycle, m *member) bool {
 // rateByPeers refines the result of rate for a target with peers, using the plugins that look at peers. For a target with nominated units,
 // it also uses the filters.
 func (g *groups) rateByPeers(sh *shape, p *peered, c *Cycle, slot int) peeredMember {
+	// hidden is what a snapshot subtracts from the target's class in the shape, and now is what it adds instead. The counts are cloned
+	// because other overlays share the shape's.
 	hidden := sh.members[slot]
 	now := hidden
 	now.counts = slices.Clone(hidden.counts)
 	bare := g.strip(now.target)
 	key := append(sh.key[:0], sh.list[hidden.class].key...)
 	hidden.class = p.hidden.of(key)
+
+	// The new key extends the shape's by what the plugins see with the peers.
 	differs := false
 	for i := range g.demand.groupings {
 		grouping := &g.demand.groupings[i]
@@ -379,10 +413,12 @@ func (g *groups) rateByPeers(sh *shape, p *peered, c *Cycle, slot int) peeredMem
 			continue
 		}
 		sh.count(&now, g.askers[i].name, grouping)
-		told := grouping.Target(now.target)
-		differs = differs || told != grouping.alone(bare)
-		key = appendString(key, told)
+		withPeers := grouping.Target(now.target)
+		differs = differs || withPeers != grouping.alone(bare)
+		key = appendString(key, withPeers)
 	}
+
+	// The shape's verdict ignores nominated units, so the filters run again. Targets that are full with them can share a class.
 	if len(g.view.nominated[now.target.Name]) > 0 {
 		differs = true
 		if g.fitsBeside(c, now.target) {
@@ -392,6 +428,9 @@ func (g *groups) rateByPeers(sh *shape, p *peered, c *Cycle, slot int) peeredMem
 		}
 	}
 	sh.key = key
+
+	// If the peers change only the counts, the target keeps its seat in the shape's class. Subtracting the difference between the old
+	// and the new counts corrects the sums of that class.
 	if !differs {
 		less := make([]int64, len(now.counts))
 		copy(less, hidden.counts)

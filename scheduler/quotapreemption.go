@@ -124,6 +124,7 @@ func (q *quotaSearch) plan(domains []*domain) (best *preemptionPlan) {
 
 // survey sorts the placed units of the same namespace into those that leave, those that can be evicted, and the rest.
 func (q *quotaSearch) survey() {
+	// Other cycles share the cache's snapshot, so the search changes a copy.
 	snapshot := *q.snapshot
 	snapshot.Targets = slices.Clone(snapshot.Targets)
 	q.snapshot, q.leaving, q.running = &snapshot, map[string]Resources{}, map[unitKey]bool{}
@@ -134,6 +135,7 @@ func (q *quotaSearch) survey() {
 
 	seen, promised := map[*victim]bool{}, q.s.victimsOfOthers(q.units[0], keys)
 	for i, t := range snapshot.Targets {
+		// Evicting a unit there would free no quota.
 		if isUnreachable(t) {
 			continue
 		}
@@ -141,12 +143,14 @@ func (q *quotaSearch) survey() {
 		for _, u := range t.Units {
 			switch same, leaves := namespaces[u.key.Namespace], u.stopping() || promised.has(u); {
 			case leaves && (same || q.mayEvict(u)):
+				// Counting it as gone keeps the search from evicting another unit for what this one is about to free.
 				gone[u], q.leaving[u.key.Namespace] = true, q.leaving[u.key.Namespace].plus(u.Requests)
 				if !u.stopping() {
 					q.promised = append(q.promised, u)
 				}
 			case same && q.mayEvict(u):
 				q.running[u.key] = true
+				// Units that are evicted together are one victim.
 				if one := q.index.victimOf(u); !seen[one] {
 					seen[one], q.own = true, append(q.own, one)
 				}
@@ -218,6 +222,7 @@ func (q *quotaSearch) planIn(in *domain) *preemptionPlan {
 // openTargets lets a search use the targets of a domain that one of the units would fit without all possible victims. It returns the
 // victims of other namespaces there.
 func (q *quotaSearch) openTargets(v *victimSearch, in *domain) (others []*victim) {
+	// One cycle serves consecutive units with the same needs, such as the members of a gang.
 	var cycles []*Cycle
 	var vetoes []map[string]*Verdict
 	for i, u := range q.units {
@@ -227,6 +232,7 @@ func (q *quotaSearch) openTargets(v *victimSearch, in *domain) (others []*victim
 		p, c := q.s.profile(u), NewCycle(u, q.snapshot)
 		c.begin, c.filters, c.calls, c.within = p.preFilters, p.filters, q.s.calls, in
 		if verdict := c.PreFilter(); verdict != nil {
+			// All units must be placed, so one that can go nowhere rules out the domain.
 			for _, t := range q.snapshot.Targets {
 				q.rejected[t.Name] = verdict
 			}
@@ -235,11 +241,13 @@ func (q *quotaSearch) openTargets(v *victimSearch, in *domain) (others []*victim
 		cycles, vetoes = append(cycles, c), append(vetoes, p.vetoes(c))
 	}
 
+	// q.own is among the candidates in any case, so its victims must not be returned again.
 	seen := map[*victim]bool{}
 	for _, one := range q.own {
 		seen[one] = true
 	}
 	for i, t := range q.snapshot.Targets {
+		// Test the best case, in which every possible victim has left. A target that rejects all units even then is not worth searching.
 		evictable := func(u *Unit) bool { return !isUnreachable(t) && q.mayEvict(u) }
 		emptied, open := t.Keep(func(u *Unit) bool { return !evictable(u) }), false
 		for j, c := range cycles {
@@ -252,6 +260,8 @@ func (q *quotaSearch) openTargets(v *victimSearch, in *domain) (others []*victim
 		if !open {
 			continue
 		}
+
+		// A victim of another namespace frees no quota, so it helps only on a target that a unit can use.
 		v.inside = append(v.inside, i)
 		for _, u := range t.Units {
 			if !q.running[u.key] && evictable(u) {

@@ -33,17 +33,22 @@ type peers struct {
 func (c *cache) view(u *Unit, seen uint64, whole bool, p *peers, peered bool, v *view) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	v.changed, v.peered, v.end = v.changed[:0], v.peered[:0], c.changes.end()
 	_, v.terms = c.terms.all()
+	// Class keys leave out the hostname, which is sound only while each target is a topology domain of its own; see Grouping.Target.
 	if c.twins > 0 {
 		return false
 	}
+
+	// The unit must leave capacity for nominated units of at least its own priority.
 	v.nominated = nil
 	priority := u.Priority()
 	for key, claim := range c.claims {
 		if !c.waits(key) {
-			continue
+			continue // it is placed, so its target counts it already
 		}
+		// Without p.kept, the nomination is newer than the demand, which therefore lacks the unit's priority.
 		if key == u.key || ranked(claim.unit) || !p.kept {
 			return false
 		}
@@ -54,16 +59,20 @@ func (c *cache) view(u *Unit, seen uint64, whole bool, p *peers, peered bool, v 
 			v.nominated[claim.target] = append(v.nominated[claim.target], claim.unit)
 		}
 	}
+
 	on, anywhere := c.where(p)
 	changed, complete := c.changes.since(seen)
 	for _, slot := range changed {
 		v.changed = append(v.changed, c.change(int(slot), on, anywhere, v.nominated))
 	}
 	if !complete {
+		// The journal has dropped entries that the caller has not seen, so any target may have changed.
 		for slot := range c.slots {
 			v.changed = append(v.changed, c.change(slot, on, anywhere, v.nominated))
 		}
 	}
+
+	// A new overlay needs all targets with peers, changed or not. A target may be listed twice, which update tolerates.
 	if peered {
 		for name := range v.nominated {
 			if t := c.targets[name]; t != nil && t.Node != nil {
@@ -83,6 +92,8 @@ func (c *cache) view(u *Unit, seen uint64, whole bool, p *peers, peered bool, v 
 			}
 		}
 	}
+
+	// The full snapshot is taken under the same lock, so that it shows the same state as the changes.
 	if v.whole = nil; whole {
 		v.whole = c.takeLocked()
 	}

@@ -26,24 +26,31 @@ func (p *DynamicResources) Reserve(_ context.Context, c *scheduler.Cycle, t *sch
 	if s == nil || len(s.waiting) == 0 {
 		return nil
 	}
+
+	// The allocation is optimistic: it runs without the lock, and keep accepts it only if no other pod has reserved devices since.
 	for found := s.find(t.Node); ; {
 		if found.err == nil && p.keep(s, found.results) {
 			return nil
 		}
+
 		if found.err == nil {
 			var pending map[types.UID]*resourcev1.AllocationResult
 			s.allocator.Used, pending, s.reserved = p.inUse()
-			if slices.ContainsFunc(s.waiting, func(c *resourcev1.ResourceClaim) bool {
+			// Pods can share a claim. If another pod has allocated it meanwhile, a second allocation would conflict with that one.
+			noLongerWaiting := func(c *resourcev1.ResourceClaim) bool {
 				now, ok := p.claims.Get(c.Namespace, c.Name)
 				return pending[c.UID] != nil || !ok || now.Status.Allocation != nil
-			}) {
+			}
+			if slices.ContainsFunc(s.waiting, noLongerWaiting) {
 				p.changed() // the pod may go where the claim is
 				return scheduler.Reject("a resourceclaim was allocated for another pod")
 			}
+
 			found.results, found.err = s.allocator.Allocate(t.Node, s.waiting)
-			s.on[t.Node.Name] = found
+			s.on[t.Node.Name] = found // PreBind writes these results
 			continue
 		}
+
 		p.changed() // there may be devices elsewhere
 		return scheduler.Reject("devices were taken for another pod: %s", found.err)
 	}

@@ -97,7 +97,7 @@ func (a *Allocator) wishes(i int, claim *resourcev1.ResourceClaim, r *resourcev1
 	return out
 }
 
-// look finds the devices that match a wish.
+// look finds the free devices that match a wish. It returns an error if there are too few, whatever the other requests get.
 func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1.Node, pools []*pool) error {
 	var ok bool
 	if w.class, ok = a.Classes(e.DeviceClassName); !ok {
@@ -110,14 +110,16 @@ func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1
 	if err != nil {
 		return err
 	}
-	var away error // why the devices of a pool are excluded
+
+	var poolErr error // why the devices of a pool are excluded
 	fitting, taken, tainted := 0, 0, 0
 	for _, p := range pools {
 		if p.objection != "" {
-			away = errors.New(p.objection)
+			poolErr = errors.New(p.objection)
 			continue
 		}
 		for _, d := range p.devices {
+			// A device with binding conditions needs a scheduler that waits for them before it binds the pod, which this one does not.
 			if len(d.BindingConditions) > 0 || !d.reaches(node) {
 				continue
 			}
@@ -129,6 +131,8 @@ func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1
 			if _, gives := consumed(d.Device, w.capacity); !gives {
 				continue
 			}
+
+			// The device matches even if it is unavailable. Admin access is for monitoring, so it includes devices that are in use.
 			fitting++
 			switch {
 			case !tolerated(d.taints, w.tolerations):
@@ -140,21 +144,24 @@ func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1
 			}
 		}
 	}
+
+	// allocationMode All needs every matching device, and at least one. An incomplete or invalid pool may hide some of them.
 	switch {
-	case w.all && away != nil:
-		return fmt.Errorf("node(s) cannot allocate all devices: %w", away)
+	case w.all && poolErr != nil:
+		return fmt.Errorf("node(s) cannot allocate all devices: %w", poolErr)
 	case w.all:
 		w.count = max(fitting, 1)
 	}
 	if len(w.devices) >= w.count {
 		return nil
 	}
+
 	why := fmt.Sprintf("node(s) had %d of %d devices free", len(w.devices), w.count)
 	if taken+tainted > 0 {
 		why += fmt.Sprintf(" (%d in use and %d tainted)", taken, tainted)
 	}
-	if away != nil {
-		why += fmt.Sprintf(" (%s)", away)
+	if poolErr != nil {
+		why += fmt.Sprintf(" (%s)", poolErr)
 	}
 	return errors.New(why)
 }

@@ -141,9 +141,11 @@ func (s *search) occupied(w *wish, d *stocked) bool {
 	})
 }
 
-// take takes an unoccupied device for a wish, if nothing else prevents it.
+// take takes an unoccupied device for a wish, if nothing else prevents it. If it returns false, it has changed nothing.
 func (s *search) take(w *wish, d *stocked) bool {
 	t := taking{stocked: d, wish: w}
+
+	// A shared device may have users already: allocated claims, and earlier choices of this search. Admin access consumes nothing.
 	first, sum := !s.Used.has(d.id), s.Used.shares[d.id]
 	for _, other := range s.taken {
 		if other.stocked == d && !other.wish.admin {
@@ -156,6 +158,8 @@ func (s *search) take(w *wish, d *stocked) bool {
 			return false
 		}
 	}
+
+	// A constraint remembers the devices that it has accepted. t.confined lists those to undo, here or when the search backtracks.
 	for _, c := range s.constraints[w.claim] {
 		if c.concerns(w) {
 			if !c.add(d) {
@@ -165,6 +169,8 @@ func (s *search) take(w *wish, d *stocked) bool {
 			t.confined = append(t.confined, c)
 		}
 	}
+
+	// A device consumes its pool's counters once, however many claims share it. This check is last because release does not undo it.
 	if !w.admin && first && len(d.ConsumesCounters) > 0 {
 		if !s.count(d) {
 			t.release()
@@ -172,6 +178,7 @@ func (s *search) take(w *wish, d *stocked) bool {
 		}
 		t.counted = true
 	}
+
 	s.taken = append(s.taken, t)
 	return true
 }
