@@ -25,10 +25,13 @@ func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Cont
 			return nil, err
 		}
 		if f.containers && src.volume != "" && src.sub != "" {
+			// Pin the subPath. Otherwise another container of the pod could replace it with a symlink to the node's files before the
+			// runtime mounts it.
 			if src.host, err = k.volumes.fixed(pod, spec.Name, i, &src); err != nil {
 				return nil, fmt.Errorf("volumeMount %q: subPath %q: %w", m.Name, src.sub, err)
 			}
 		}
+
 		mount := &runtimeapi.Mount{ContainerPath: m.MountPath, HostPath: src.host, Readonly: m.ReadOnly || src.readOnly, SelinuxRelabel: src.relabel}
 		sources[path.Join("/", m.MountPath)] = src
 		if !f.containers {
@@ -45,6 +48,8 @@ func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Cont
 				mount.Propagation = runtimeapi.MountPropagation_PROPAGATION_BIDIRECTIONAL
 			}
 		}
+
+		// If the pod's runtime handler lacks support, IfPossible falls back to a plain read-only mount, and Enabled fails.
 		if deep := m.RecursiveReadOnly; f.containers && deep != nil && *deep != corev1.RecursiveReadOnlyDisabled {
 			handler, err := k.runtimeHandler(ctx, pod)
 			if err != nil {
@@ -57,6 +62,8 @@ func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Cont
 		}
 		out = append(out, mount)
 	}
+
+	// The kubelet writes these files for the pod, so it is safe to relabel them, and SELinux would deny access otherwise.
 	message, err := k.messageMount(pod, spec, attempt)
 	hosts, err2 := k.hostsMount(pod, spec)
 	if err := errors.Join(err, err2); err != nil {
@@ -68,6 +75,9 @@ func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Cont
 			out = append(out, m)
 		}
 	}
+
+	// This comes last because any mount, including those two, may lie inside a read-only volume, where the runtime cannot create its mount
+	// point.
 	return out, k.volumes.nest(out, sources)
 }
 

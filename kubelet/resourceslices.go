@@ -28,6 +28,8 @@ const sliceRetention = 30 * time.Second
 
 // pruneResourceSlices deletes the node's ResourceSlices of drivers that are gone, until ctx ends: the scheduler would keep placing pods for them.
 func (k *Kubelet) pruneResourceSlices(ctx context.Context, root *os.Root, connected func() []string) {
+	// A driver may have been removed while the kubelet was down. So the drivers of earlier runs start as missing, with the full retention
+	// time to register again.
 	missingSince := map[string]time.Time{} // zero for a driver that is present
 	entries, err := fs.ReadDir(root.FS(), driversDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -38,6 +40,7 @@ func (k *Kubelet) pruneResourceSlices(ctx context.Context, root *os.Root, connec
 			missingSince[e.Name()] = time.Now()
 		}
 	}
+
 	ticker := time.NewTicker(k.config.RelistEvery)
 	defer ticker.Stop()
 	for {
@@ -46,6 +49,8 @@ func (k *Kubelet) pruneResourceSlices(ctx context.Context, root *os.Root, connec
 			return
 		case <-ticker.C:
 		}
+
+		// A driver chooses its own name, so the name is validated before it becomes a path.
 		present := connected()
 		var errs []error
 		for _, name := range present {
@@ -54,12 +59,14 @@ func (k *Kubelet) pruneResourceSlices(ctx context.Context, root *os.Root, connec
 			}
 			missingSince[name] = time.Time{}
 		}
+
 		for name, since := range missingSince {
 			switch {
-			case slices.Contains(present, name) || k.config.DeviceDrivers[name] != nil:
+			case slices.Contains(present, name) || k.config.DeviceDrivers[name] != nil: // a driver in this process never registers
 			case since.IsZero():
 				missingSince[name] = time.Now()
 			case time.Since(since) >= sliceRetention:
+				// The driver is forgotten only after its slices are gone, so that the next tick or the next run retries a failure.
 				if err := k.deleteResourceSlices(ctx, name); err != nil {
 					errs = append(errs, err)
 					continue
@@ -68,6 +75,7 @@ func (k *Kubelet) pruneResourceSlices(ctx context.Context, root *os.Root, connec
 				errs = append(errs, root.Remove(path.Join(driversDir, name)))
 			}
 		}
+
 		if err := errors.Join(errs...); err != nil && ctx.Err() == nil {
 			k.logger.Warn("keep track of DRA drivers", zap.Error(err))
 		}

@@ -24,29 +24,37 @@ import (
 // driver, and only after it has recorded the volume as in use. Volumes with one driver and handle are one volume, which is
 // published once for a pod, at [Manager.Target].
 func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again bool, details func(context.Context) (*Details, error)) error {
+	// CSI expects at most one call at a time for a volume. The turn also protects its record, which all of its pods share.
 	key := keyOf(v.Driver, v.Handle)
 	end, err := m.turns.Take(ctx, key)
 	if err != nil {
 		return err
 	}
 	defer end()
+
 	r := m.find(key)
 	if r == nil {
 		r = &record{Driver: v.Driver, Handle: v.Handle, Attach: v.Attach, Label: v.SELinuxContext, Pods: map[types.UID]use{}}
 	}
 	u, known := r.Pods[pod]
-	if u.Target != "" && strings.HasPrefix(u.Target, "pods/") == v.Block {
+	isFileSystem := strings.HasPrefix(u.Target, "pods/") // see Volume.Target
+	if u.Target != "" && isFileSystem == v.Block {
 		return fmt.Errorf("the pod uses volume handle %q both as a block device and as a file system: want one volumeMode", v.Handle)
 	}
 	if u.done && !again {
 		return nil
 	}
+
+	// The SELinux label is an option of the mount that all pods share, so the first pod decides it.
 	if !known && r.Label != v.SELinuxContext {
 		return fmt.Errorf("conflicting SELinux labels of volume %s: %q and %q: other pods of the node have it with the first", v.Name, r.Label, v.SELinuxContext)
 	}
 	labelled := *v
 	labelled.SELinuxContext = r.Label // an earlier kubelet may have mounted it without a label
 	v = &labelled
+
+	// Each step is saved before the driver is asked for it. A call that fails or is cut off by a crash may still have taken effect, and
+	// Release undoes only what the record shows.
 	if !known {
 		r = r.with(pod, u)
 		if err := m.save(r); err != nil {
@@ -64,6 +72,7 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 	if r, err = m.stage(ctx, d, r, v, more); err != nil {
 		return err
 	}
+
 	before, first := r, u.Target == ""
 	if first { // republishing changes nothing, and a save waits for the disk
 		u.Target = v.Target(pod)
@@ -75,6 +84,7 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 	if err := volume.MakeDir(m.config.Root, path.Dir(u.Target), 0o750); err != nil {
 		return err
 	}
+
 	all := maps.Clone(more.VolumeContext)
 	if all == nil {
 		all = map[string]string{}
@@ -87,15 +97,19 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 	if r.Stage != "" {
 		request.StagingTargetPath = m.path(r.Stage)
 	}
+
 	if err := m.ask(ctx, v.Driver, "NodePublishVolume", func(ctx context.Context) error {
 		_, err := d.node.NodePublishVolume(ctx, request)
 		return err
 	}); err != nil {
+		// Only a first attempt can be forgotten. If republishing fails, the earlier mount still has to be released.
 		if first && m.discardRejected(u.Target, err) {
 			return errors.Join(err, m.save(before))
 		}
 		return err
 	}
+
+	// done is not saved: a restarted kubelet finds out from the mounts.
 	u.done = true
 	m.keep(r.with(pod, u))
 	return nil

@@ -71,23 +71,29 @@ func (w *Watcher) Handle(kind string, h Handler) { w.handlers[kind] = h }
 // Scan registers the plugins of new sockets and deregisters the plugins whose sockets are gone. A socket that does not
 // respond is retried by the next scan.
 func (w *Watcher) Scan(ctx context.Context) error {
+	// Scans take turns. Unlike a mutex, the channel lets a caller give up while another scan waits for a slow plugin.
 	select {
 	case <-w.turn:
 		defer func() { w.turn <- struct{}{} }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	files, err := os.ReadDir(w.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("plugins: %w", err)
 	}
-	there := map[string]bool{}
+
+	// New sockets are registered before old ones are dropped, so that a plugin that moves to another socket stays registered.
+	present := map[string]bool{}
 	for _, f := range files {
 		info, err := f.Info()
 		if err != nil || info.Mode()&fs.ModeSocket == 0 || strings.HasPrefix(f.Name(), ".") {
 			continue
 		}
-		there[f.Name()] = true
+		present[f.Name()] = true
+
+		// A plugin that restarts recreates its socket under the same name, which only the modification time shows.
 		known := w.sockets[f.Name()]
 		if known != nil && known.failed == "" && known.modified.Equal(info.ModTime()) {
 			continue
@@ -101,16 +107,17 @@ func (w *Watcher) Scan(ctx context.Context) error {
 		}
 		w.sockets[f.Name()] = now
 	}
+
 	for name, s := range w.sockets {
-		if there[name] {
+		if present[name] {
 			continue
 		}
 		delete(w.sockets, name)
-		again := false // under another socket, as during an update
+		hasOtherSocket := false // as during a rolling update of the plugin
 		for _, other := range w.sockets {
-			again = again || (other.kind == s.kind && other.plugin == s.plugin)
+			hasOtherSocket = hasOtherSocket || (other.kind == s.kind && other.plugin == s.plugin)
 		}
-		if s.plugin != "" && !again {
+		if s.plugin != "" && !hasOtherSocket {
 			w.handlers[s.kind].Leave(s.plugin)
 			w.log.Info("a plugin has left", zap.String("type", s.kind), zap.String("plugin", s.plugin))
 		}

@@ -18,6 +18,7 @@ func linkTarget(name string) string {
 // versions. Directories and regular files stay, because [MountPoint] created them: removing one would detach the volume that a
 // running container has mounted on it.
 func (w *writer) tidy(dir, sub, version string) error {
+	// missing starts as the names that this directory must show. One link serves a whole subdirectory, so only the first element counts.
 	missing := map[string]bool{}
 	for name := range w.set {
 		if rest, ok := strings.CutPrefix(name, sub); ok {
@@ -25,6 +26,7 @@ func (w *writer) tidy(dir, sub, version string) error {
 			missing[sub+first] = true
 		}
 	}
+
 	entries, err := fs.ReadDir(w.root.FS(), path.Join(dir, sub))
 	if err != nil {
 		return err
@@ -34,13 +36,15 @@ func (w *writer) tidy(dir, sub, version string) error {
 		full := path.Join(dir, name)
 		switch {
 		case name == dataLink || name == version:
-		case strings.HasPrefix(name, ".."):
+		case strings.HasPrefix(name, ".."): // an older version, or the remains of an interrupted write
 			err = Remove(w.root, full)
 		case e.IsDir():
+			// A real directory takes the place of the link, so its entries need links of their own.
 			err = w.tidy(dir, name+"/", version)
 		case e.Type().IsRegular():
 			err = w.refresh(dir, name)
 		default:
+			// A correct link stays, so that readers never find the file absent. A wrong one stays in missing if its name is still wanted.
 			if to, _ := w.root.Readlink(full); !missing[name] || filepath.ToSlash(to) != linkTarget(name) {
 				if err := w.root.Remove(full); err != nil {
 					return err
@@ -53,6 +57,7 @@ func (w *writer) tidy(dir, sub, version string) error {
 		}
 		delete(missing, name)
 	}
+
 	for name := range missing {
 		if err := w.root.Symlink(linkTarget(name), path.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
