@@ -89,6 +89,7 @@ func (h *hostPorts) open(protocol runtimeapi.Protocol, at, to netip.AddrPort) er
 	default:
 		return fmt.Errorf("protocol %s is not possible with pods that are plain processes: want TCP or UDP", protocol)
 	}
+
 	if addressPerPod {
 		// An abstract socket reserves the port against other pods even while nothing listens. It disappears with this process.
 		name, err := new(net.ListenConfig).Listen(h.ctx, "unix", fmt.Sprintf("@keelson/hostport/%s/%s", network, at))
@@ -100,6 +101,8 @@ func (h *hostPorts) open(protocol runtimeapi.Protocol, at, to netip.AddrPort) er
 			name.Close()
 		})
 	}
+
+	// Bind even a port that is released right away, so that a conflict fails the sandbox instead of going unnoticed.
 	l, serve, err := listen()
 	if err != nil {
 		return err
@@ -108,6 +111,8 @@ func (h *hostPorts) open(protocol runtimeapi.Protocol, at, to netip.AddrPort) er
 		h.serve(l, serve)
 		return nil
 	}
+
+	// Poll until the pod's process listens, less and less often, since it may never do so.
 	if err := l.Close(); err != nil {
 		return err
 	}
@@ -115,13 +120,14 @@ func (h *hostPorts) open(protocol runtimeapi.Protocol, at, to netip.AddrPort) er
 		for wait := lookForPort; h.ctx.Err() == nil; wait = min(wait*11/10, lookSeldom) {
 			exact, everywhere := listeners(network, to)
 			if everywhere {
-				return
+				return // the listener covers the node's address, so there is nothing to forward
 			}
 			if exact {
+				// The process has bound only the pod's address, which leaves the node's free.
 				if l, serve, err := listen(); err == nil {
 					h.serve(l, serve)
 					return
-				} // another process was quicker, and may release it again
+				} // another process has the port, and may release it
 			}
 			select {
 			case <-time.After(wait):
@@ -180,6 +186,7 @@ func (h *hostPorts) relay(client *net.TCPConn, to netip.AddrPort) {
 // udp keeps a socket for each client, through which the pod's replies return. The socket is not connected: a process that listens on all
 // addresses replies from a different address than the one it was contacted at.
 func (h *hostPorts) udp(l net.PacketConn, to netip.AddrPort) {
+	// Only this goroutine adds clients, so a lookup and the insertion need not share the lock. Each client's goroutine removes its own.
 	var mu sync.Mutex
 	clients := map[string]net.PacketConn{}
 	podAddr := net.UDPAddrFromAddrPort(to)
@@ -191,10 +198,12 @@ func (h *hostPorts) udp(l net.PacketConn, to netip.AddrPort) {
 		} else if err != nil {
 			continue // such as an ICMP error for an earlier reply
 		}
+
 		mu.Lock()
 		pod, known := clients[from.String()], len(clients)
 		mu.Unlock()
 		if pod == nil {
+			// Each client costs a socket and a goroutine, and source addresses are easy to forge.
 			if known >= udpClients {
 				continue
 			}
@@ -204,19 +213,22 @@ func (h *hostPorts) udp(l net.PacketConn, to netip.AddrPort) {
 			mu.Lock()
 			clients[from.String()] = pod
 			mu.Unlock()
+
+			// Relay the replies until the read deadline expires. Traffic in either direction extends it.
 			h.wait.Go(func() {
 				defer context.AfterFunc(h.ctx, func() { pod.Close() })()
-				answer := make([]byte, 64<<10)
+				reply := make([]byte, 64<<10)
 				for {
-					n, by, err := pod.ReadFrom(answer)
+					n, by, err := pod.ReadFrom(reply)
 					if err != nil {
 						break
 					}
+					// An unconnected socket receives from any sender, and only the port identifies the pod's reply.
 					if by.(*net.UDPAddr).Port != podAddr.Port {
 						continue
 					}
 					_ = pod.SetReadDeadline(time.Now().Add(udpIdle))
-					_, _ = l.WriteTo(answer[:n], from)
+					_, _ = l.WriteTo(reply[:n], from) // from the host port, where the client expects it
 				}
 				mu.Lock()
 				delete(clients, from.String())
@@ -224,6 +236,8 @@ func (h *hostPorts) udp(l net.PacketConn, to netip.AddrPort) {
 				pod.Close()
 			})
 		}
+
+		// If the socket has just expired, the datagram is lost, as UDP allows. The client's next one gets a new socket.
 		_ = pod.SetReadDeadline(time.Now().Add(udpIdle))
 		_, _ = pod.WriteTo(buf[:n], podAddr)
 	}

@@ -39,9 +39,13 @@ func (s *sharing) add(id string, level isolation, lock, tether *os.File) (bool, 
 	} else if !level.PID || level == s.denied {
 		return false, nil
 	}
+
+	// There are at most two rounds: one with the current supervisor, and one with a new supervisor if that one is full or dead.
 	for {
 		fresh := s.conn == nil
 		if fresh {
+			// A timeout says nothing about what the machine allows, so it is an error and no reason to fall back. Only a denial is
+			// remembered: after any other failure, the next sandbox tries again.
 			if err := s.start(level); errors.Is(err, errNotReady) {
 				return false, err
 			} else if err != nil { // a seccomp filter may have killed it, and allow a supervisor with less isolation
@@ -52,13 +56,15 @@ func (s *sharing) add(id string, level isolation, lock, tether *os.File) (bool, 
 				return false, nil
 			}
 		}
-		answer, err := s.send(id, lock, tether)
-		if err == nil && answer.Error != "" {
-			return false, errors.New(answer.Error)
+
+		reply, err := s.send(id, lock, tether)
+		if err == nil && reply.Error != "" {
+			return false, errors.New(reply.Error)
 		} else if err == nil {
 			return true, nil
 		}
-		// The process is full or dead. Only one that hangs may still take the sandbox.
+
+		// A supervisor that has timed out may still take the sandbox. Passing it to another could then give it two supervisors.
 		s.retire()
 		if fresh || errors.Is(err, os.ErrDeadlineExceeded) {
 			return false, fmt.Errorf("reach the shared supervisor: %w", err)
