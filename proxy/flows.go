@@ -37,6 +37,9 @@ func (f *Flows) Update(c Changes) (stale func(Flow) bool) {
 	if f.rules == nil {
 		f.rules = map[Key]Rule{}
 	}
+
+	// These map each address and node port that the changes touch to its rule, or to nil if it no longer has one. Only flows to those
+	// can have become stale. The result does not read f, so a later Update does not affect it.
 	type port struct {
 		number uint16
 		v6     bool
@@ -63,16 +66,21 @@ func (f *Flows) Update(c Changes) (stale func(Flow) bool) {
 			}
 		}
 	}
+
+	// Old rules come first, so that an address that is still in use, even by another rule, ends up with its new rule.
 	before, after := c.Tables()
 	note(before.Rules, false)
 	note(after.Rules, true)
 	if len(vips) == 0 {
 		return nil
 	}
+
+	// A node port applies only to this machine's addresses. A flow to the same port of another host is not the proxy's.
 	var node map[netip.Addr]bool
 	if len(ports) > 0 {
 		node = nodeAddrs()
 	}
+
 	return func(flow Flow) bool {
 		r, known := vips[flow.To]
 		if !known && node[flow.To.Addr()] {
@@ -84,6 +92,7 @@ func (f *Flows) Update(c Changes) (stale func(Flow) bool) {
 		case r == nil: // the Service is gone: a flow that never went to a backend is not the proxy's
 			return flow.Backend != flow.To
 		}
+		// This includes a flow that began before the Service existed: it was never translated, so its backend is the Service's own address.
 		return !slices.ContainsFunc(r.Backends, func(b Backend) bool { return b.Serving && b.Addr == flow.Backend })
 	}
 }

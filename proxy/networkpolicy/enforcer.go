@@ -151,12 +151,16 @@ func (e *Enforcer) Run(ctx context.Context, c client.Client, node string) error 
 	return nil
 }
 
+// enforce keeps the kernel's rules up to date until ctx ends. Every admission gets exactly one result, which is nil only after the kernel
+// has rules that were rendered after the admission arrived. That keeps a pod from starting before it is isolated.
 func (e *Enforcer) enforce(ctx context.Context, v *view, changes <-chan struct{}) {
 	local := map[netip.Addr]admitted{}
 	var written ruleset
 	var writtenAt time.Time
 	var waiting []admission
 	for {
+		// The periodic rewrite repairs a table that another process has changed. Links cause no event, so they are checked when a pod is
+		// about to start: its sandbox may have created one.
 		state := v.snapshot(local)
 		var err error
 		rules := render(state)
@@ -167,6 +171,8 @@ func (e *Enforcer) enforce(ctx context.Context, v *view, changes <-chan struct{}
 			cancel()
 			written, writtenAt = rules, time.Now()
 		}
+
+		// After a failure, the zero writtenAt makes the next round write again, although written equals the rules.
 		next := time.Until(writtenAt.Add(resync))
 		if err == nil {
 			e.enforced.Store(&state.pods)
@@ -176,12 +182,15 @@ func (e *Enforcer) enforce(ctx context.Context, v *view, changes <-chan struct{}
 		for _, a := range waiting {
 			a.done <- err
 		}
+
 		if waiting = e.wait(ctx, changes, next); ctx.Err() != nil {
 			for _, a := range waiting {
 				a.done <- ctx.Err()
 			}
 			return
 		}
+
+		// The status of these pods may not have their addresses yet. Record them for the next round, which also sends the results.
 		for _, a := range waiting {
 			if a.pod == nil {
 				continue

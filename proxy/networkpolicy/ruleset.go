@@ -89,14 +89,18 @@ func render(c cluster) ruleset {
 	return b.ruleset
 }
 
+// addDirection adds the chains for one direction, or none if no local pod is isolated in it. See ruleset for their layout.
 func (b *builder) addDirection(d direction) {
 	name := strings.ToLower(string(d))
+
+	// Policies only add permissions. So a policy's chain accepts or returns, and the pod's chain drops what none of them has accepted.
 	jumps := map[netip.Addr][]string{}
 	for _, policy := range b.policies {
 		isolated := slices.DeleteFunc(slices.Clone(b.local), func(a netip.Addr) bool { return !isolates(policy, d, b.pods[a]) })
 		if len(isolated) == 0 {
 			continue
 		}
+		// A named port is resolved in the pod that receives the connection: any pod for egress, an isolated one for ingress.
 		destinations := b.addresses
 		if d == ingress {
 			destinations = isolated
@@ -113,16 +117,21 @@ func (b *builder) addDirection(d direction) {
 	if len(jumps) == 0 {
 		return
 	}
+
 	if b.isolated == nil {
 		b.isolated = map[direction][]netip.Addr{}
 	}
 	b.isolated[d] = slices.SortedFunc(maps.Keys(jumps), netip.Addr.Compare)
+
+	// Policies apply to new connections, so replies always pass. So does neighbor discovery, without which IPv6 would not work at all.
 	own, peer := fieldsOf(d)
 	base := chain{name: name, base: true, rules: []string{"ct state established,related accept"}}
 	if d == ingress {
 		base.rules = append(base.rules, "fib saddr type local accept") // from the node itself, such as probes
 	}
 	base.rules = append(base.rules, "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept")
+
+	// A verdict map finds a pod's chain in one lookup. A pod that is not isolated has no entry, and its packets pass.
 	for _, f := range families() {
 		verdicts := set{name: name + "-" + f.match, keyType: f.keyType + " : verdict"}
 		for _, address := range b.local {
@@ -139,6 +148,7 @@ func (b *builder) addDirection(d direction) {
 			base.rules = append(base.rules, fmt.Sprintf("%s %s vmap @%s", f.match, own, verdicts.name))
 		}
 	}
+
 	b.chains = append(b.chains, base)
 }
 
