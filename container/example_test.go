@@ -113,8 +113,7 @@ func printLetter(runner agent.Runner[*Letter]) {
 	defer a.Close()
 	running.Go(func() { exitOn(a.Run(ctx)) })
 
-	letter := &Letter{Spec: LetterSpec{To: "reader"}}
-	letter.Namespace, letter.Name = "default", "welcome"
+	letter := &Letter{Namespace: "default", Name: "welcome", Spec: LetterSpec{To: "reader"}}
 	orExit(client.For(plane.Client(), letters).Create(ctx, letter))
 	output := orExit(client.For(plane.Client(), letters).Stream(ctx, "default", "welcome", "log", url.Values{"follow": {"true"}}))
 	orExit(io.Copy(os.Stdout, output))

@@ -29,9 +29,9 @@ func (morning) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdic
 
 // A stage is a method; it can be tried without a cluster.
 func ExampleNewTarget() {
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "owl", Labels: map[string]string{"shift": "night"}}}
+	node := &corev1.Node{Name: "owl", Labels: map[string]string{"shift": "night"}}
 	node.Status.Allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("2")}
-	lark := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "lark", Labels: map[string]string{"shift": "morning"}}}
+	lark := &corev1.Pod{Name: "lark", Labels: map[string]string{"shift": "morning"}}
 
 	owl := scheduler.NewTarget(node)
 	unit := owl.With(scheduler.NewTarget(node, lark).Units[0]).Units[0]
@@ -70,7 +70,7 @@ func ExampleScheduler_Explain() {
 		fmt.Println(err)
 	}
 	// The pod need not exist.
-	why, err := s.Explain(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "lark", Namespace: "default", Labels: map[string]string{"shift": "morning"}}})
+	why, err := s.Explain(&corev1.Pod{Name: "lark", Namespace: "default", Labels: map[string]string{"shift": "morning"}})
 	fmt.Printf("%v%v\n", why, err)
 	stop()
 	fmt.Println(<-ended, <-ended)
@@ -107,11 +107,11 @@ func ExampleGrouper() {
 }
 
 func ExampleNewAffinityTerm() {
-	owl := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "owl", Namespace: "wood"}}
+	owl := &corev1.Pod{Name: "owl", Namespace: "wood"}
 	term := scheduler.NewAffinityTerm(owl, &corev1.PodAffinityTerm{
 		TopologyKey: "tree", LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"food": "true"}},
 	})
-	mouse := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "mouse", Namespace: "wood", Labels: map[string]string{"food": "true"}}}
+	mouse := &corev1.Pod{Name: "mouse", Namespace: "wood", Labels: map[string]string{"food": "true"}}
 	fmt.Println(term.Matches(mouse), term.Matches(owl))
 	// Output: true false
 }
@@ -135,7 +135,7 @@ func ExampleExplanation() {
 
 // A Preemptor says who should leave, and the scheduler sees to it.
 func ExampleNomination() {
-	owl := scheduler.NewTarget(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "owl"}}, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "lark"}})
+	owl := scheduler.NewTarget(&corev1.Node{Name: "owl"}, &corev1.Pod{Name: "lark"})
 	room := &scheduler.Nomination{Target: owl.Name, Options: map[string]scheduler.Victims{owl.Name: {Units: owl.Units}}}
 	fmt.Println(room)
 	// Output: preemption: making room on node owl, preempting 1 victim(s).
@@ -152,8 +152,8 @@ func ExampleResourcesOf() {
 // What one stage learns in a cycle, a later one of the same plugin reads: by type, so that plugins don't meet.
 func ExampleSave() {
 	type found struct{ licences int }
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "owl"}}
-	target := scheduler.NewTarget(node, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "lark"}})
+	node := &corev1.Node{Name: "owl"}
+	target := scheduler.NewTarget(node, &corev1.Pod{Name: "lark"})
 	cycle := scheduler.NewCycle(target.Units[0], scheduler.NewSnapshot([]*scheduler.Target{target}))
 	scheduler.Save(cycle, found{licences: 3})
 	f, ok := scheduler.Load[found](cycle)

@@ -155,8 +155,8 @@ func ExampleError() {
 	s, _ := store.Open(ctx, store.Config{})
 	defer s.Close()
 	_, err := s.Range(ctx, store.RangeRequest{Key: []byte("/a"), Revision: 99})
-	var failed *store.Error
-	fmt.Println(errors.Is(err, store.ErrFutureRevision), errors.As(err, &failed), failed.Op, failed.Key, failed.Revision)
+	failed, ok := errors.AsType[*store.Error](err)
+	fmt.Println(errors.Is(err, store.ErrFutureRevision), ok, failed.Op, failed.Key, failed.Revision)
 	fmt.Println(err)
 	// Output:
 	// true true range /a 1

@@ -36,8 +36,8 @@ func ExampleStaticKeys() {
 	s.Close()
 
 	_, err = store.Open(ctx, store.Config{Dir: dir, Keys: store.StaticKeys{first}})
-	var missing *store.KeyError
-	fmt.Println(errors.As(err, &missing), missing.ID)
+	missing, ok := errors.AsType[*store.KeyError](err)
+	fmt.Println(ok, missing.ID)
 	// Output:
 	// reencrypted: <nil>
 	// true second

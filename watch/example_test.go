@@ -51,8 +51,8 @@ func ExampleCompactedError() {
 	log.Append(1, []watch.Event[string]{{Key: "/a"}})
 	log.Append(2, []watch.Event[string]{{Key: "/b"}})
 	_, err := log.Open(1, watch.Selector{})
-	var compacted *watch.CompactedError
-	fmt.Println(errors.Is(err, watch.ErrCompacted), errors.As(err, &compacted), compacted.CompactRevision)
+	compacted, ok := errors.AsType[*watch.CompactedError](err)
+	fmt.Println(errors.Is(err, watch.ErrCompacted), ok, compacted.CompactRevision)
 	// Output: true true 1
 }
 

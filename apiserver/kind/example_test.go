@@ -86,8 +86,8 @@ func ExampleStrictError() {
 		return
 	}
 	_, err = kinds.DecodeManifest([]byte("{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {nodename: rack-1}}"))
-	var strict *kind.StrictError
-	fmt.Println(errors.As(err, &strict))
+	_, strict := errors.AsType[*kind.StrictError](err)
+	fmt.Println(strict)
 	fmt.Println(err)
 	// Output:
 	// true

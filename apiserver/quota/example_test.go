@@ -14,8 +14,7 @@ import (
 // A quota of one CPU has room for a pod that asks for half of it, and then for no other one.
 func ExampleCharge() {
 	one := corev1.ResourceList{corev1.ResourceRequestsCPU: resource.MustParse("1")}
-	q := &corev1.ResourceQuota{Spec: corev1.ResourceQuotaSpec{Hard: one}}
-	q.Name = "team"
+	q := &corev1.ResourceQuota{Name: "team", Spec: corev1.ResourceQuotaSpec{Hard: one}}
 	q.Status = corev1.ResourceQuotaStatus{Hard: one, Used: corev1.ResourceList{corev1.ResourceRequestsCPU: resource.MustParse("300m")}}
 	pod := kind.Pod.New()
 	pod.Spec.Containers = []corev1.Container{{Name: "web", Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m")}}}}

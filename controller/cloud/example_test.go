@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -62,7 +61,7 @@ func ExampleNew() {
 		fmt.Println(<-ended, <-ended, st.Close())
 	}()
 	nodes := client.For(c, kind.Node)
-	if _, err := nodes.Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "machine-1"}}); err != nil {
+	if _, err := nodes.Create(ctx, &corev1.Node{Name: "machine-1"}); err != nil {
 		log.Fatal(err)
 	}
 	if err := manager.Idle(ctx); err != nil {
@@ -79,5 +78,5 @@ func ExampleNew() {
 }
 
 func TestTheExampleIsAProvider(t *testing.T) {
-	cloudtest.TestProvider(t, racks{"machine-1": "rack-7"}, cloudtest.Sample{Node: &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "machine-1"}}})
+	cloudtest.TestProvider(t, racks{"machine-1": "rack-7"}, cloudtest.Sample{Node: &corev1.Node{Name: "machine-1"}})
 }

@@ -124,8 +124,7 @@ func addTeam(t *testing.T, fleet *agenttest.Fleet, team string, count int, spec 
 	_, err := client.For(fleet.Client(), kind.Namespace).Create(t.Context(), namespace)
 	require.NoError(t, err)
 	for i := range count {
-		job := &Work{Spec: spec}
-		job.Namespace, job.Name = team, fmt.Sprint("job-", i)
+		job := &Work{Namespace: team, Name: fmt.Sprint("job-", i), Spec: spec}
 		_, err := client.For(fleet.Client(), jobs).Create(t.Context(), job)
 		require.NoError(t, err)
 	}

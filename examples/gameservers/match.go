@@ -34,8 +34,10 @@ func allocate(ctx context.Context, c client.Client, fleet, name string, wait tim
 	if err != nil {
 		return nil, err
 	}
-	match := &Match{Spec: MatchSpec{Server: server.Name, Address: server.Status.Address}}
-	match.Namespace, match.Name = server.Namespace, name
+	match := &Match{
+		Namespace: server.Namespace, Name: name,
+		Spec: MatchSpec{Server: server.Name, Address: server.Status.Address},
+	}
 	controller.SetOwner(server, match, servers.Kind())
 	_, createErr := client.For(c, matches).Create(ctx, match)
 	if !apierrors.IsAlreadyExists(createErr) {

@@ -37,7 +37,7 @@ func (a *admin) each(ctx context.Context, f func(ctx context.Context, endpoint s
 	if err != nil {
 		return err
 	}
-	for _, endpoint := range strings.Split(a.endpoints, ",") {
+	for endpoint := range strings.SplitSeq(a.endpoints, ",") {
 		endpoint = strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(endpoint), "https://"), "http://")
 		conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(credentials))
 		if err != nil {

@@ -47,10 +47,10 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := dispatch(ctx, os.Args[1:], os.Stdout)
 	stop()
-	var wrong usageError
+	_, wrongUsage := errors.AsType[usageError](err)
 	switch {
 	case err == nil, errors.Is(err, flag.ErrHelp):
-	case errors.As(err, &wrong):
+	case wrongUsage:
 		fmt.Fprintln(os.Stderr, "kvstore:", err)
 		os.Exit(2)
 	default:

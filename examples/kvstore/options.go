@@ -47,7 +47,7 @@ func (p *peerList) String() string {
 
 func (p *peerList) Set(text string) error {
 	*p = nil
-	for _, part := range strings.Split(text, ",") {
+	for part := range strings.SplitSeq(text, ",") {
 		name, addr, found := strings.Cut(strings.TrimSpace(part), "=")
 		if !found || name == "" {
 			return fmt.Errorf("%q: want NAME=HOST:PORT", part)

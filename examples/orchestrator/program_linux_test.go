@@ -298,8 +298,7 @@ func (k *kubectl) shell(dir, line string) (string, int) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", line)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = dir, k.env, time.Second
 	out, err := cmd.CombinedOutput()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
+	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
 		require.NoError(k.t, err, "%s\n%s", line, out)
 	}
 	return string(out), cmd.ProcessState.ExitCode()

@@ -19,8 +19,10 @@ func TestPipelineSurvivesACrash(t *testing.T) {
 		fleet := agenttest.New(t, controlplane.Config{Parts: parts})
 		agenttest.ReplaceRun(fleet, jobs, takeTenMinutes)
 		first := fleet.Join("a")
-		pipeline := &Pipeline{Spec: PipelineSpec{Steps: []JobSpec{{Script: "make"}, {Script: "make test"}}}}
-		pipeline.Namespace, pipeline.Name = "default", "release"
+		pipeline := &Pipeline{
+			Namespace: "default", Name: "release",
+			Spec: PipelineSpec{Steps: []JobSpec{{Script: "make"}, {Script: "make test"}}},
+		}
 		_, err := client.For(fleet.Client(), pipelines).Create(t.Context(), pipeline)
 		require.NoError(t, err)
 

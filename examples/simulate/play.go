@@ -138,7 +138,7 @@ func (p *player) deploy(ctx context.Context, manifests [][]byte) error {
 	}
 	for n := range p.scenario.Teams.Count {
 		team := fmt.Sprintf("team-%03d", n+1)
-		if _, err := client.For(p.cluster.Client(), kind.Namespace).Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: team}}); err != nil {
+		if _, err := client.For(p.cluster.Client(), kind.Namespace).Create(ctx, &corev1.Namespace{Name: team}); err != nil {
 			return err
 		}
 		if err := apply(p.scenario.Teams.Manifest, manifests[len(manifests)-1], func(r *client.Request) {
@@ -246,7 +246,7 @@ func (p *player) join(ctx context.Context, count int) error {
 		zone := p.scenario.Nodes.Zones[p.joined%len(p.scenario.Nodes.Zones)]
 		p.joined++
 		_, err := client.For(p.cluster.Client(), kind.Node).Create(ctx, &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelHostname: name, corev1.LabelTopologyZone: zone}},
+			Name: name, Labels: map[string]string{corev1.LabelHostname: name, corev1.LabelTopologyZone: zone},
 			Status: corev1.NodeStatus{Capacity: corev1.ResourceList{
 				corev1.ResourceCPU: p.scenario.Nodes.CPU.Quantity, corev1.ResourceMemory: p.scenario.Nodes.Memory.Quantity, corev1.ResourcePods: resource.MustParse("110"),
 			}},

@@ -217,7 +217,7 @@ func read(file string) (*scenario, error) {
 		return nil, err
 	}
 	s, err := parse(data)
-	if p := (*place)(nil); errors.As(err, &p) {
+	if p, ok := errors.AsType[*place](err); ok {
 		return nil, fmt.Errorf("%s:%d: %s", file, p.line, p.text)
 	}
 	if err != nil {

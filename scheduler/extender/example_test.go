@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/extender"
@@ -28,7 +27,7 @@ func ExampleNew() {
 	}
 	defer e.Close()
 
-	owl := scheduler.NewTarget(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "owl"}}, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}})
+	owl := scheduler.NewTarget(&corev1.Node{Name: "owl"}, &corev1.Pod{Name: "web"})
 	targets := []*scheduler.Target{owl}
 	rejected, _ := e.FilterAll(scheduler.NewCycle(owl.Units[0], scheduler.NewSnapshot(targets)), targets)
 	fmt.Println(rejected["owl"].Reason)

@@ -126,7 +126,7 @@ func ExamplePreemption() {
 }
 
 func node(name string, change ...func(*corev1.Node)) *corev1.Node {
-	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelHostname: name}}}
+	n := &corev1.Node{Name: name, Labels: map[string]string{corev1.LabelHostname: name}}
 	n.Status.Allocatable = corev1.ResourceList{
 		corev1.ResourceCPU:    resource.MustParse("4"),
 		corev1.ResourceMemory: resource.MustParse("8Gi"),
@@ -153,7 +153,7 @@ func agent(version string, features ...string) func(*corev1.Node) {
 }
 
 func pod(name string, change ...func(*corev1.Pod)) *corev1.Pod {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "default", UID: "uid-1"}}
+	p := &corev1.Pod{Name: name, Namespace: "default", UID: "uid-1"}
 	p.Spec.Containers = []corev1.Container{{Name: "c"}}
 	for _, c := range change {
 		c(p)

@@ -34,8 +34,7 @@ func explain(manifest string) {
 		if err := s.Ready(ctx); err != nil {
 			return err
 		}
-		web := &corev1.Pod{Spec: corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v"}}}}
-		web.Namespace, web.Name = "default", "web"
+		web := &corev1.Pod{Namespace: "default", Name: "web", Spec: corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v"}}}}
 		web.Spec.Volumes[0].PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}
 		why, err := s.Explain(web)
 		if err != nil {

@@ -77,9 +77,9 @@ func ExampleChecker_Check() {
 		log.Fatal(err)
 	}
 	p := kind.ValidatingAdmissionPolicy.New()
-	p.Spec.MatchConstraints = &registration.MatchResources{ResourceRules: []registration.NamedRuleWithOperations{{RuleWithOperations: registration.RuleWithOperations{
-		Rule: registration.Rule{APIGroups: []string{"apps"}, APIVersions: []string{"v1"}, Resources: []string{"deployments"}},
-	}}}}
+	p.Spec.MatchConstraints = &registration.MatchResources{ResourceRules: []registration.NamedRuleWithOperations{
+		{APIGroups: []string{"apps"}, APIVersions: []string{"v1"}, Resources: []string{"deployments"}},
+	}}
 	p.Spec.Validations = []registration.Validation{{Expression: "object.spec.replicas <= 5"}, {Expression: "object.spec.replica <= 5"}}
 	for _, w := range checker.Check(p) {
 		fmt.Println(w.FieldRef)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -29,10 +28,8 @@ func TestSchedulerPlugin(t *testing.T) {
 		scheduler.Filter
 		scheduler.Grouper
 	} = region{}
-	in := func(name string) metav1.ObjectMeta {
-		return metav1.ObjectMeta{Labels: map[string]string{"region": name}}
-	}
-	cycle := scheduler.NewCycle(&scheduler.Unit{Pod: &corev1.Pod{ObjectMeta: in("east")}}, nil)
-	require.Nil(t, plugin.Filter(cycle, &scheduler.Target{Node: &corev1.Node{ObjectMeta: in("east")}}))
-	require.NotNil(t, plugin.Filter(cycle, &scheduler.Target{Node: &corev1.Node{ObjectMeta: in("west")}}))
+	in := func(name string) map[string]string { return map[string]string{"region": name} }
+	cycle := scheduler.NewCycle(&scheduler.Unit{Pod: &corev1.Pod{Labels: in("east")}}, nil)
+	require.Nil(t, plugin.Filter(cycle, &scheduler.Target{Node: &corev1.Node{Labels: in("east")}}))
+	require.NotNil(t, plugin.Filter(cycle, &scheduler.Target{Node: &corev1.Node{Labels: in("west")}}))
 }

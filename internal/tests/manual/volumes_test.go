@@ -16,7 +16,6 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/kubelet"
 )
 
@@ -75,8 +74,9 @@ func withShares(dir string) keelson.Config {
 	return keelson.Config{
 		Nodes: []keelson.NodeConfig{{Name: "rack-1"}},
 		CSIDrivers: []keelson.CSIDriver{{
-			Config: volumedriver.Config{Name: "shares.example.com", Controller: shares{dir: dir}},
-			Node:   func(name string) kubelet.CSIDriver { return shares{dir: dir, node: name} },
+			Name:       "shares.example.com",
+			Controller: shares{dir: dir},
+			Node:       func(name string) kubelet.CSIDriver { return shares{dir: dir, node: name} },
 		}},
 	}
 }
