@@ -71,7 +71,7 @@ func (f *Flows) Update(c Changes) (stale func(Flow) bool) {
 	before, after := c.Tables()
 	note(before.Rules, false)
 	note(after.Rules, true)
-	if len(vips) == 0 {
+	if len(vips) == 0 && len(ports) == 0 {
 		return nil
 	}
 

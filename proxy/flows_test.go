@@ -59,3 +59,16 @@ func TestFlows(t *testing.T) {
 		require.Nil(t, f.Apply(step.table), "%s: nothing changed since", step.name)
 	}
 }
+
+func TestFlowsOfARuleWithOnlyANodePort(t *testing.T) {
+	at := netip.MustParseAddrPort
+	rule := proxytest.RuleFor("dns", corev1.ProtocolUDP, at("10.96.0.1:53"), at("10.0.0.1:53"))
+	rule.ClusterIPs, rule.NodePort, rule.External = nil, 30053, rule.Internal
+	require.Empty(t, rule.VIPs())
+
+	var f proxy.Flows
+	stale := f.Apply(proxy.Table{Rules: []proxy.Rule{rule}})
+	require.NotNil(t, stale)
+	require.True(t, stale(proxy.Flow{To: at("127.0.0.1:30053"), Backend: at("10.0.0.9:53")}))
+	require.False(t, stale(proxy.Flow{To: at("127.0.0.1:30053"), Backend: at("10.0.0.1:53")}))
+}
