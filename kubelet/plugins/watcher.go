@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -85,7 +86,7 @@ func (w *Watcher) Scan(ctx context.Context) error {
 	}
 
 	// New sockets are registered before old ones are dropped, so that a plugin that moves to another socket stays registered.
-	present := map[string]bool{}
+	before, present := w.registered(), map[string]bool{}
 	for _, f := range files {
 		info, err := f.Info()
 		if err != nil || info.Mode()&fs.ModeSocket == 0 || strings.HasPrefix(f.Name(), ".") {
@@ -108,21 +109,30 @@ func (w *Watcher) Scan(ctx context.Context) error {
 		w.sockets[f.Name()] = now
 	}
 
-	for name, s := range w.sockets {
-		if present[name] {
-			continue
-		}
-		delete(w.sockets, name)
-		hasOtherSocket := false // as during a rolling update of the plugin
-		for _, other := range w.sockets {
-			hasOtherSocket = hasOtherSocket || (other.kind == s.kind && other.plugin == s.plugin)
-		}
-		if s.plugin != "" && !hasOtherSocket {
-			w.handlers[s.kind].Leave(s.plugin)
-			w.log.Info("a plugin has left", zap.String("type", s.kind), zap.String("plugin", s.plugin))
+	maps.DeleteFunc(w.sockets, func(name string, _ *socket) bool { return !present[name] })
+
+	// A plugin leaves with its last socket, whether that was removed or replaced.
+	after := w.registered()
+	for p := range before {
+		if !after[p] {
+			w.handlers[p.kind].Leave(p.name)
+			w.log.Info("a plugin has left", zap.String("type", p.kind), zap.String("plugin", p.name))
 		}
 	}
 	return nil
+}
+
+type pluginID struct{ kind, name string }
+
+// registered returns the plugins that have at least one socket.
+func (w *Watcher) registered() map[pluginID]bool {
+	plugins := map[pluginID]bool{}
+	for _, s := range w.sockets {
+		if s.plugin != "" {
+			plugins[pluginID{s.kind, s.plugin}] = true
+		}
+	}
+	return plugins
 }
 
 // register queries the plugin behind a socket, and reports the result of the registration to it.
