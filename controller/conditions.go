@@ -44,19 +44,3 @@ func NodeReady(n *corev1.Node) bool {
 		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
 	})
 }
-
-// SetPodCondition adds or replaces a condition of p, in place. It sets LastTransitionTime to the current time if the
-// condition is new or its status changes.
-func SetPodCondition(p *corev1.Pod, want corev1.PodCondition) {
-	want.LastTransitionTime = metav1.Now().Rfc3339Copy()
-	for i := range p.Status.Conditions {
-		if c := &p.Status.Conditions[i]; c.Type == want.Type {
-			if c.Status == want.Status {
-				want.LastTransitionTime = c.LastTransitionTime
-			}
-			*c = want
-			return
-		}
-	}
-	p.Status.Conditions = append(p.Status.Conditions, want)
-}

@@ -82,9 +82,6 @@
 // # What it does not do
 //
 // It makes no writes of its own except leases, events and those of Define and Finalize, and has no webhooks: admission is the server's.
-//
-// [NodeMatches] does not call k8s.io/component-helpers, which parses and validates a selector before it can match it. The scheduler
-// matches each pod against each node, and compat/placement shows that this would take tens of times as long. It also compares the results.
 package controller
 
 // Tested in internal/tests/controllers.

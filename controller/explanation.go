@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 // Attempt describes a controller's last completed reconcile of an object, and the next one.
@@ -141,7 +142,7 @@ func explainPod(obj kind.Instance) Explanation {
 	if p.Spec.NodeName != "" {
 		who = "kubelet"
 	}
-	return Explanation{{Controller: who, Kind: "Pod", Object: KeyOf(p), Message: whyUnready(p)}}
+	return Explanation{{Controller: who, Kind: "Pod", Object: KeyOf(p), Message: podrules.WhyUnready(p)}}
 }
 
 func (c *Controller) explain(obj kind.Instance) Attempt {

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -119,7 +119,7 @@ func (p *pressure) refuse(pod *corev1.Pod, now time.Time) *podstate.Failure {
 	}
 	taint := &corev1.Taint{Key: corev1.TaintNodeMemoryPressure, Effect: corev1.TaintEffectNoSchedule}
 	memoryOnly := len(conditions) == 1 && conditions[0] == corev1.NodeMemoryPressure
-	if memoryOnly && (pod.Status.QOSClass != corev1.PodQOSBestEffort || controller.Tolerated(pod.Spec.Tolerations, taint)) {
+	if memoryOnly && (pod.Status.QOSClass != corev1.PodQOSBestEffort || podrules.Tolerated(pod.Spec.Tolerations, taint)) {
 		return nil
 	}
 	return &podstate.Failure{Reason: reasonEvicted, Message: fmt.Sprintf("The node had condition: %v. ", conditions)}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
@@ -57,7 +57,7 @@ func (k *Kubelet) selected(ctx context.Context, pod *corev1.Pod) bool {
 	if len(pod.Spec.NodeSelector) == 0 && (pod.Spec.Affinity == nil || pod.Spec.Affinity.NodeAffinity == nil) {
 		return true
 	}
-	if node := k.node.Load(); node != nil && controller.NodeMatches(&pod.Spec, node) {
+	if node := k.node.Load(); node != nil && podrules.NodeMatches(&pod.Spec, node) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
@@ -67,5 +67,5 @@ func (k *Kubelet) selected(ctx context.Context, pod *corev1.Pod) bool {
 		return true
 	}
 	k.node.Store(node)
-	return controller.NodeMatches(&pod.Spec, node)
+	return podrules.NodeMatches(&pod.Spec, node)
 }

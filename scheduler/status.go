@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 // reasonWaitingForGang is no failure: every gang is incomplete while it is being created. Pods keep kube-scheduler's reasons.
@@ -62,5 +62,5 @@ func has(p *corev1.Pod, want corev1.PodCondition) bool {
 
 func setCondition(p *corev1.Pod, want corev1.PodCondition) {
 	want.ObservedGeneration = p.Generation
-	controller.SetPodCondition(p, want)
+	podrules.SetCondition(p, want)
 }

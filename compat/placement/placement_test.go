@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 type requirements = []corev1.NodeSelectorRequirement
@@ -63,7 +63,7 @@ func TestNodeMatches(t *testing.T) {
 		for _, selector := range labels {
 			for _, affinity := range affinities {
 				spec := &corev1.PodSpec{NodeSelector: selector, Affinity: affinity}
-				require.Equal(t, upstream(spec, node), controller.NodeMatches(spec, node), "%v, %v, %v", has, selector, affinity)
+				require.Equal(t, upstream(spec, node), podrules.NodeMatches(spec, node), "%v, %v, %v", has, selector, affinity)
 			}
 		}
 	}
@@ -73,7 +73,7 @@ func BenchmarkNodeMatches(b *testing.B) {
 	zone := requirements{{Key: corev1.LabelTopologyZone, Operator: corev1.NodeSelectorOpIn, Values: []string{"east", "west"}}}
 	spec := &corev1.PodSpec{Affinity: requiring(corev1.NodeSelectorTerm{MatchExpressions: zone})}
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node", Labels: map[string]string{corev1.LabelTopologyZone: "west"}}}
-	both := map[string]func(*corev1.PodSpec, *corev1.Node) bool{"keelson": controller.NodeMatches, "upstream": upstream}
+	both := map[string]func(*corev1.PodSpec, *corev1.Node) bool{"keelson": podrules.NodeMatches, "upstream": upstream}
 	for name, matches := range both {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
@@ -88,6 +88,6 @@ func BenchmarkNodeMatches(b *testing.B) {
 func TestToleratesComparesCanonicalNumbers(t *testing.T) {
 	above := &corev1.Toleration{Key: "a", Operator: corev1.TolerationOpGt, Value: "4"}
 	for value, want := range map[string]bool{"5": true, "4": false, "05": false, "x": false} {
-		require.Equal(t, want, controller.Tolerates(above, &corev1.Taint{Key: "a", Value: value}), value)
+		require.Equal(t, want, podrules.Tolerates(above, &corev1.Taint{Key: "a", Value: value}), value)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 // naive is a Simulation that considers CPU, node selectors and taints.
@@ -35,13 +35,13 @@ func (s naive) Place(pod *corev1.Pod, on func(string) bool) (after Simulation, n
 			free.Sub(cpuOf(p))
 		}
 		tainted := slices.ContainsFunc(n.node.Spec.Taints, func(t corev1.Taint) bool {
-			return t.Effect != corev1.TaintEffectPreferNoSchedule && !controller.Tolerated(pod.Spec.Tolerations, &t)
+			return t.Effect != corev1.TaintEffectPreferNoSchedule && !podrules.Tolerated(pod.Spec.Tolerations, &t)
 		})
 		switch {
 		case !on(name):
 		case tainted:
 			why = "tainted"
-		case !controller.NodeMatches(&pod.Spec, n.node):
+		case !podrules.NodeMatches(&pod.Spec, n.node):
 			why = "not selected"
 		case free.Sign() < 0:
 			why = "too small"

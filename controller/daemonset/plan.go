@@ -14,6 +14,8 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 	"github.com/keelson-dev/keelson/internal/workload/rollout"
 )
 
@@ -56,13 +58,13 @@ func tolerations(spec *corev1.PodSpec) []corev1.Toleration {
 
 // fits tells whether a pod of the template is to run on a node, and whether one that runs there may stay.
 func fits(spec *corev1.PodSpec, tolerated []corev1.Toleration, node *corev1.Node) (run, stay bool) {
-	if spec.NodeName != "" && spec.NodeName != node.Name || !controller.NodeMatches(spec, node) {
+	if spec.NodeName != "" && spec.NodeName != node.Name || !podrules.NodeMatches(spec, node) {
 		return false, false
 	}
 	run, stay = true, true
 	for i := range node.Spec.Taints {
 		t := &node.Spec.Taints[i]
-		if t.Effect == corev1.TaintEffectPreferNoSchedule || controller.Tolerated(tolerated, t) {
+		if t.Effect == corev1.TaintEffectPreferNoSchedule || podrules.Tolerated(tolerated, t) {
 			continue
 		}
 		run = false
@@ -237,7 +239,7 @@ func (d *decision) count(ds *appsv1.DaemonSet, places []*place) {
 // waitsFor says in words what keeps a set from being complete; empty: nothing.
 func waitsFor(ds *appsv1.DaemonSet, d *decision, pods []*corev1.Pod) string {
 	s, u := &d.status, ds.Spec.UpdateStrategy
-	unready := controller.Unready(pods)
+	unready := podset.Unready(pods)
 	switch {
 	case s.DesiredNumberScheduled == 0:
 		return "no node fits its nodeSelector, affinity and tolerations"

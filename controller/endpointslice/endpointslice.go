@@ -180,7 +180,7 @@ func lacks(svc *corev1.Service, pods []*corev1.Pod) string {
 	if len(pods) == 0 {
 		return fmt.Sprintf("no pod with an address has the labels of its selector (%s)", labels.FormatLabels(svc.Spec.Selector))
 	}
-	return controller.Unready(pods)
+	return podset.Unready(pods)
 }
 
 // written says what comes of an attempt to write the endpoints of a Service with so many pods.

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 // wanted reports whether a pod may be an endpoint at all; its addresses decide the rest.
@@ -108,7 +109,7 @@ func targetPort(sp *corev1.ServicePort, p *corev1.Pod) int32 {
 		}
 		return sp.Port
 	}
-	for c := range controller.LastingContainers(p) {
+	for c := range podrules.LastingContainers(p) {
 		if n := namedPort(c, sp); n != 0 {
 			return n
 		}

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // waitsFor describes what a Job is waiting for, or returns "" if it no longer waits.
@@ -32,7 +33,7 @@ func waitsFor(j *batchv1.Job, d *decision, pods []*corev1.Pod) string {
 	if j.Spec.Completions != nil {
 		message += fmt.Sprintf(" of %d", *j.Spec.Completions)
 	}
-	if unready := controller.Unready(pods); unready != "" {
+	if unready := podset.Unready(pods); unready != "" {
 		message += "; " + unready
 	}
 	return message

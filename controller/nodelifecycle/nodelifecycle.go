@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/podset"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 // Config adjusts the controller.
@@ -221,7 +222,7 @@ func (r *reconciler) markPods(ctx context.Context, node string) error {
 		}
 		errs = append(errs, controller.WriteStatus(ctx, r.client, kind.Pod, p, func(now *corev1.Pod) {
 			if podReady(now) {
-				controller.SetPodCondition(now, corev1.PodCondition{
+				podrules.SetCondition(now, corev1.PodCondition{
 					Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: "NodeNotReady", Message: "the node's agent stopped reporting",
 				})
 			}

@@ -7,8 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 // heartbeats are the conditions that a node's agent reports all the time. Source: Kubernetes documentation, Node
@@ -167,7 +167,7 @@ func eviction(p *corev1.Pod, taints []corev1.Taint, now elapsed.Instant) (at tim
 func tolerance(tolerations []corev1.Toleration, t *corev1.Taint) (seconds int64, tolerated, limited bool) {
 	for i := range tolerations {
 		tol := &tolerations[i]
-		if !controller.Tolerates(tol, t) {
+		if !podrules.Tolerates(tol, t) {
 			continue
 		}
 		if s := tol.TolerationSeconds; s != nil && (!limited || *s < seconds) {

@@ -10,8 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
-
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 var epoch = time.Unix(1_000_000, 0)
@@ -136,7 +135,7 @@ func TestTolerates(t *testing.T) {
 		{corev1.Toleration{Value: "v"}, false},
 		{corev1.Toleration{Key: "k", Operator: "Near"}, false},
 	} {
-		require.Equal(t, c.want, controller.Tolerates(&c.t, &x), "%v", c.t)
+		require.Equal(t, c.want, podrules.Tolerates(&c.t, &x), "%v", c.t)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 // tolerance is the fraction by which a metric may deviate from its target before the replica count changes.
@@ -162,7 +163,7 @@ func requestsOf(pods []*corev1.Pod, name corev1.ResourceName, container string) 
 			continue
 		}
 		found := false
-		for c := range controller.LastingContainers(p) {
+		for c := range podrules.LastingContainers(p) {
 			if container != "" && container != c.Name {
 				continue
 			}

@@ -7,7 +7,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/podset"
 )
 
 // waitsFor describes what keeps a set from being complete, or returns "" if nothing does.
@@ -25,7 +25,7 @@ func waitsFor(set *appsv1.StatefulSet, d *decision, pods []*corev1.Pod) string {
 		}
 		all = append(all, fmt.Sprintf("%d of %d pods exist%s", s.Replicas, want, order))
 	}
-	if unready := controller.Unready(pods); unready != "" {
+	if unready := podset.Unready(pods); unready != "" {
 		all = append(all, unready)
 	}
 	if old := s.Replicas - s.UpdatedReplicas; old > 0 && s.CurrentRevision != s.UpdateRevision {

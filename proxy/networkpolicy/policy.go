@@ -12,6 +12,7 @@ import (
 	netutils "k8s.io/utils/net"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 type direction = networkingv1.PolicyType
@@ -106,7 +107,7 @@ func portRange(port networkingv1.NetworkPolicyPort) (first, last int32) {
 // namedPorts returns the numbers that a named port has in a pod.
 func namedPorts(pod *corev1.Pod, port networkingv1.NetworkPolicyPort) []int32 {
 	var numbers []int32
-	for container := range controller.LastingContainers(pod) {
+	for container := range podrules.LastingContainers(pod) {
 		for _, p := range container.Ports {
 			if p.Name == port.Port.StrVal && cmp.Or(p.Protocol, corev1.ProtocolTCP) == protocolOf(port) {
 				numbers = append(numbers, p.ContainerPort)

@@ -1,8 +1,8 @@
 package plugins
 
 import (
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/kubernetes/nodeselector"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -18,7 +18,7 @@ func (NodeAffinity) Weight() int64 { return 2 }
 
 // Filter implements scheduler.Filter.
 func (NodeAffinity) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
-	if !controller.NodeMatches(&c.Unit.Pod.Spec, t.Node) {
+	if !podrules.NodeMatches(&c.Unit.Pod.Spec, t.Node) {
 		return scheduler.RejectForGood("node(s) didn't match Pod's node affinity/selector")
 	}
 	return nil
@@ -45,5 +45,5 @@ func (NodeAffinity) Normalize(_ *scheduler.Cycle, scores []int64) { normalize(sc
 
 // Requeue implements scheduler.Requeuer.
 func (NodeAffinity) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
-	return nodeChanged(e) && controller.NodeMatches(&u.Pod.Spec, e.New.Node)
+	return nodeChanged(e) && podrules.NodeMatches(&u.Pod.Spec, e.New.Node)
 }

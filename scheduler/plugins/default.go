@@ -3,7 +3,7 @@ package plugins
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/internal/podsonly"
 )
@@ -71,7 +71,7 @@ func (Unschedulable) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 		return nil
 	}
 	cordoned := corev1.Taint{Key: corev1.TaintNodeUnschedulable, Effect: corev1.TaintEffectNoSchedule}
-	if controller.Tolerated(c.Unit.Pod.Spec.Tolerations, &cordoned) {
+	if podrules.Tolerated(c.Unit.Pod.Spec.Tolerations, &cordoned) {
 		return nil
 	}
 	return scheduler.RejectForGood("node(s) were unschedulable")

@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -168,7 +168,7 @@ func counts(pod *corev1.Pod, node *corev1.Node, tsc *corev1.TopologySpreadConstr
 		}
 	}
 	if tsc.NodeAffinityPolicy == nil || *tsc.NodeAffinityPolicy == corev1.NodeInclusionPolicyHonor {
-		if !controller.NodeMatches(&pod.Spec, node) {
+		if !podrules.NodeMatches(&pod.Spec, node) {
 			return false
 		}
 	}
@@ -176,7 +176,7 @@ func counts(pod *corev1.Pod, node *corev1.Node, tsc *corev1.TopologySpreadConstr
 		return true
 	}
 	for i := range node.Spec.Taints {
-		if node.Spec.Taints[i].Effect != corev1.TaintEffectPreferNoSchedule && !controller.Tolerated(pod.Spec.Tolerations, &node.Spec.Taints[i]) {
+		if node.Spec.Taints[i].Effect != corev1.TaintEffectPreferNoSchedule && !podrules.Tolerated(pod.Spec.Tolerations, &node.Spec.Taints[i]) {
 			return false
 		}
 	}

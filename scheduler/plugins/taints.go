@@ -3,7 +3,7 @@ package plugins
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -20,7 +20,7 @@ func (Taints) Weight() int64 { return 3 }
 func (Taints) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
 	for i := range t.Node.Spec.Taints {
 		taint := &t.Node.Spec.Taints[i]
-		if taint.Effect == corev1.TaintEffectPreferNoSchedule || controller.Tolerated(c.Unit.Pod.Spec.Tolerations, taint) {
+		if taint.Effect == corev1.TaintEffectPreferNoSchedule || podrules.Tolerated(c.Unit.Pod.Spec.Tolerations, taint) {
 			continue
 		}
 		return scheduler.RejectForGood("node(s) had untolerated taint {%s: %s}", taint.Key, taint.Value)
@@ -33,7 +33,7 @@ func (Taints) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 	var n int64
 	for i := range t.Node.Spec.Taints {
 		taint := &t.Node.Spec.Taints[i]
-		if taint.Effect == corev1.TaintEffectPreferNoSchedule && !controller.Tolerated(c.Unit.Pod.Spec.Tolerations, taint) {
+		if taint.Effect == corev1.TaintEffectPreferNoSchedule && !podrules.Tolerated(c.Unit.Pod.Spec.Tolerations, taint) {
 			n++
 		}
 	}

@@ -1,5 +1,5 @@
-// Package podset has what the built-in controllers of pods share: the pods and ControllerRevisions of a workload, its scale, and the
-// pods on a node.
+// Package podset has what the built-in controllers of pods share: the pods and ControllerRevisions of a workload, its scale, why its
+// pods are not ready, and the pods on a node.
 package podset
 
 // Tested in internal/tests/controllers.

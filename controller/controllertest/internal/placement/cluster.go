@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/kubernetes/nodeselector"
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
 )
 
 // Cluster is the input of a placement decision.
@@ -62,9 +63,9 @@ func admits(node *corev1.Node, pod *corev1.Pod) bool {
 	}
 	repels := slices.ContainsFunc(taints, func(t corev1.Taint) bool {
 		isSoft := t.Effect == corev1.TaintEffectPreferNoSchedule || t.Key == corev1.TaintNodeNotReady // simulated Nodes are always ready
-		return !isSoft && !controller.Tolerated(pod.Spec.Tolerations, &t)
+		return !isSoft && !podrules.Tolerated(pod.Spec.Tolerations, &t)
 	})
-	return !repels && node.DeletionTimestamp == nil && controller.NodeMatches(&pod.Spec, node)
+	return !repels && node.DeletionTimestamp == nil && podrules.NodeMatches(&pod.Spec, node)
 }
 
 // respectsNeighbors reports whether a Node meets the required affinities between pods. As in Kubernetes, the first of a group

@@ -1,4 +1,4 @@
-package controller
+package podrules
 
 import (
 	"fmt"
@@ -6,29 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Unready returns a message for [Result.Message] that states how many of the active pods are not ready, and why the
-// first of those is not. It returns "" if all active pods are ready.
-func Unready(pods []*corev1.Pod) string {
-	var first *corev1.Pod
-	active, unready := 0, 0
-	for _, p := range pods {
-		if !PodActive(p) {
-			continue
-		}
-		active++
-		if _, ready := PodReady(p); !ready {
-			if unready++; first == nil {
-				first = p
-			}
-		}
-	}
-	if first == nil {
-		return ""
-	}
-	return fmt.Sprintf("%d of %d pods not ready; %s %s", unready, active, first.Name, whyUnready(first))
-}
-
-func whyUnready(p *corev1.Pod) string {
+// WhyUnready returns what the scheduler or the kubelet reports about a pod that is not ready, as a phrase that follows its name.
+func WhyUnready(p *corev1.Pod) string {
 	for i := range p.Status.Conditions {
 		if c := &p.Status.Conditions[i]; c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse {
 			return fmt.Sprintf("has no node: %s: %s", c.Reason, c.Message)

@@ -5,25 +5,9 @@ import (
 	"iter"
 
 	corev1 "k8s.io/api/core/v1"
-)
 
-// LastingContainers returns an iterator over the containers that run for the lifetime of the pod: the regular
-// containers, followed by the sidecar containers (KEP-753).
-func LastingContainers(p *corev1.Pod) iter.Seq[*corev1.Container] {
-	return func(yield func(*corev1.Container) bool) {
-		for i := range p.Spec.Containers {
-			if !yield(&p.Spec.Containers[i]) {
-				return
-			}
-		}
-		for i := range p.Spec.InitContainers {
-			c := &p.Spec.InitContainers[i]
-			if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways && !yield(c) {
-				return
-			}
-		}
-	}
-}
+	"github.com/keelson-dev/keelson/internal/kubernetes/podrules"
+)
 
 // HostPort is a port that a pod reserves on its node. An empty IP means all addresses.
 type HostPort struct {
@@ -41,7 +25,7 @@ func (p HostPort) Clashes(o HostPort) bool {
 // HostPorts returns an iterator over the host ports of a pod's regular and sidecar containers.
 func HostPorts(pod *corev1.Pod) iter.Seq[HostPort] {
 	return func(yield func(HostPort) bool) {
-		for c := range LastingContainers(pod) {
+		for c := range podrules.LastingContainers(pod) {
 			for _, p := range c.Ports {
 				if p.HostPort == 0 {
 					continue

@@ -1,4 +1,4 @@
-package controller
+package podrules
 
 import (
 	"slices"
@@ -10,6 +10,9 @@ import (
 )
 
 // NodeMatches reports whether a pod's nodeSelector and required node affinity allow a node.
+//
+// It does not call k8s.io/component-helpers, which parses and validates a selector before it can match it. The scheduler matches each
+// pod against each node, and compat/placement shows that this would take tens of times as long. It also compares the results.
 func NodeMatches(spec *corev1.PodSpec, node *corev1.Node) bool {
 	for key, want := range spec.NodeSelector {
 		if have, ok := node.Labels[key]; !ok || have != want {
@@ -24,12 +27,12 @@ func NodeMatches(spec *corev1.PodSpec, node *corev1.Node) bool {
 	return slices.ContainsFunc(terms, func(term corev1.NodeSelectorTerm) bool { return nodeselector.Matches(&term, node) })
 }
 
-// Tolerated says whether any toleration matches a taint. Source: core/v1 Toleration.
+// Tolerated reports whether any toleration matches a taint. Source: core/v1 Toleration.
 func Tolerated(tolerations []corev1.Toleration, taint *corev1.Taint) bool {
 	return slices.ContainsFunc(tolerations, func(t corev1.Toleration) bool { return Tolerates(&t, taint) })
 }
 
-// Tolerates says whether a toleration matches a taint.
+// Tolerates reports whether a toleration matches a taint.
 func Tolerates(t *corev1.Toleration, taint *corev1.Taint) bool {
 	if t.Key == "" && (t.Operator == "" || t.Operator == corev1.TolerationOpEqual) {
 		return false // It is invalid, and would match every taint with its value.
