@@ -41,7 +41,7 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 		for _, p := range s.profile(c.Unit).postBinds {
 			s.report(c.Unit.Object, s.calls.call(p.name, "PostBind", func() *Verdict { p.stage.PostBind(finishing, c, t); return nil }))
 		}
-		if !c.Unit.key.kind.declared() { // its status names the agent, and an event would be one write in five
+		if !c.Unit.key.kind.OmitScheduledEvents {
 			s.recorder.Event(c.Unit.Object, corev1.EventTypeNormal, "Scheduled", "Successfully assigned %s to %s", c.Unit.key, t.Name)
 		}
 		return nil
@@ -65,8 +65,8 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 	}
 	s.log.Info("binding failed", zap.Stringer("unit", c.Unit.key), zap.String("target", t.Name), zap.String("plugin", v.Plugin), zap.String("reason", v.Reason))
 	if v.Code == Failed {
-		// A declared unit is bound at the version that was placed, so any edit meanwhile is a conflict.
-		if edited := c.Unit.key.kind.declared() && v.Plugin == "" && apierrors.IsConflict(v.Err); !edited {
+		// A strict Bind fails for any edit since the decision, which is no error of the unit.
+		if edited := c.Unit.key.kind.StrictBind && v.Plugin == "" && apierrors.IsConflict(v.Err); !edited {
 			s.refuse(ctx, c.Unit, corev1.PodReasonSchedulerError, "binding to "+t.Name+": "+v.failure())
 		}
 		s.queue.noteFailure(e, v)

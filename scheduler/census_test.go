@@ -20,7 +20,7 @@ func requireExactCensus(t *testing.T, target *Target) {
 	byKin := map[placement.Kin]int64{}
 	for _, u := range target.Units {
 		byKin[private.Of(u).Kin]++
-		if private.Of(u).Predecessor != "" {
+		if u.Predecessor != "" {
 			successors++
 		}
 	}
@@ -70,9 +70,9 @@ func TestACallersUnitIsOnlyTried(t *testing.T) {
 	require.NoError(t, err)
 	asked, v := s.unit(&corev1.Pod{})
 	require.Nil(t, v)
-	require.True(t, private.Of(asked).Tried)
+	require.True(t, asked.Tried)
 
 	queued, v := s.unitOf(s.kinds[0], &corev1.Pod{})
 	require.Nil(t, v)
-	require.False(t, private.Of(queued).Tried)
+	require.False(t, queued.Tried)
 }

@@ -89,7 +89,7 @@ func (s *Scheduler) claimed(old kind.Instance, u *Unit) string {
 	now, before := u.Pod.Status.NominatedNodeName, ""
 	if old != nil {
 		s.calls.call(workload, "Pod", func() *Verdict {
-			if pod, _, err := u.key.kind.readUnit(old); err == nil {
+			if pod, _, err := u.key.kind.Read(old); err == nil {
 				before = pod.Status.NominatedNodeName
 			}
 			return nil
@@ -179,6 +179,10 @@ func (s *Scheduler) couldHelp(rejectedBy []string, u *Unit, e Event) bool {
 	case quotaReleased:
 		held := slices.ContainsFunc(s.profile(u).holders, func(p named[Holder]) bool { return slices.Contains(rejectedBy, p.name) })
 		return held && u.key.Namespace == e.Unit.key.Namespace
+	case UnitChanged:
+		if e.exposes(u) {
+			return true
+		}
 	case targetRemoved: // it may have been the emptiest domain
 		return len(spec.TopologySpreadConstraints) > 0
 	case unitAssumed:

@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
-
-	"github.com/keelson-dev/keelson/internal/workload/placement"
 )
 
 // Cycle is one attempt to place one unit. Stages use it to hand values to later stages.
@@ -250,7 +248,7 @@ func (c *Cycle) Review(options map[string]Victims) (map[string]Victims, *Verdict
 type scores struct {
 	total    []int64
 	byPlugin map[string][]int64
-	ties     [][]int64 // nil without a placement.TieBreaker
+	ties     [][]int64 // nil without a TieBreaker
 }
 
 // best returns the targets that are as good as each other and better than the rest, and their total.
@@ -298,12 +296,18 @@ func (s *profile) score(c *Cycle, feasible []*Target) (scores, *Verdict) {
 			out.total[i] += weight * given[i]
 		}
 		out.byPlugin[p.name] = given
-		if breaker, ok := p.stage.(placement.TieBreaker[*Cycle, *Target]); ok {
+		if breaker, ok := p.stage.(TieBreaker); ok {
 			if out.ties == nil {
 				out.ties = make([][]int64, len(feasible))
 			}
-			for i, t := range feasible {
-				out.ties[i] = breaker.AppendTieScores(out.ties[i], c, t)
+			v := c.calls.call(p.name, "AppendTieScores", func() *Verdict {
+				for i, t := range feasible {
+					out.ties[i] = breaker.AppendTieScores(out.ties[i], c, t)
+				}
+				return nil
+			})
+			if v != nil {
+				return out, v
 			}
 		}
 	}

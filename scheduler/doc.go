@@ -129,6 +129,7 @@
 // a target's offer in a node's terms. All default stages then work for own kinds too. They are preempted if the workload has
 // an Evict, which may delete a unit or only take it off its target. Events and explanations name the workload's kinds: the phrase
 // "node(s)" in a plugin's reason becomes "machine(s)", for example. Workload.More adds further kinds of unit on the same targets.
+// [Traits] are what a pod cannot express, such as a unit that is too busy to be preempted, or one that replaces another in place.
 //
 // # Concurrency
 //

@@ -9,8 +9,6 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Ganger is implemented by plugins that provide gang scheduling: they identify groups of units (pods, by default) that
@@ -64,7 +62,7 @@ func (s *Scheduler) joinGang(u *Unit) *Verdict {
 			return v
 		}
 		if name != "" {
-			u.gang = gang{plugin: p.name, name: name, size: private.Of(u).GangSize}
+			u.gang = gang{plugin: p.name, name: name, size: u.GangSize}
 			u.rank = func() *int32 { rules, _ := s.rules(u); return rules.Priority }
 			return nil
 		}

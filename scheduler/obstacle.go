@@ -11,22 +11,28 @@ import (
 	"github.com/keelson-dev/keelson/internal/private"
 )
 
-// maxObstacles is how many different objections findObstacle lists.
+// maxObstacles is how many different objections Obstacle lists.
 const maxObstacles = 8
 
 type privateScheduler = private.Fields[struct {
-	Obstacle func(kind.Instance) *Verdict            // Scheduler.findObstacle
-	Hold     func(kind.Instance) string              // Scheduler.findHold
-	Failing  func(least time.Duration) []failingUnit // queue.failingUnits
+	// Hold is Scheduler.findHold. Hidden: it is a cheaper way to Explanation.HeldBy and Message.
+	Hold func(kind.Instance) string
 
-	Exclusions func(plugins []Plugin, unit, target kind.Instance) []string // Scheduler.findExclusions
+	// Failing is queue.failingUnits. Hidden: it feeds the control plane's problems, also for an application's workload. Elsewhere,
+	// Scheduler.Obstacle and the unit's events report the same failures.
+	Failing func(least time.Duration) []failingUnit
+
+	// Exclusions is Scheduler.findExclusions. Hidden: it lets the API check edits against plugins that the control plane does not know.
+	// An application can call its own, with NewCycle and NewSnapshot.
+	Exclusions func(plugins []Plugin, unit, target kind.Instance) []string
 }]
 
-// findObstacle returns what would keep a waiting unit from being placed even if all other units ended, or nil if it only waits for its
+// Obstacle returns what would keep a waiting unit from being placed even if all other units ended, or nil if it only waits for its
 // turn. It is much cheaper than [Scheduler.Explain]. Filters see each target without its units, but PreFilter sees the real ones.
 // The reason has no counts, so it seldom changes. Plugin is empty if several plugins object, or there is no target.
-func (s *Scheduler) findObstacle(obj kind.Instance) *Verdict {
-	u, v := s.unit(obj)
+// The result is also nil for a unit that is not in the queue.
+func (s *Scheduler) Obstacle(unit kind.Instance) *Verdict {
+	u, v := s.unit(unit)
 	if v != nil {
 		return v
 	}

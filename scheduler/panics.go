@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // onPanic is called for each panic of a plugin. It may be nil.
@@ -78,7 +77,7 @@ func (s *Scheduler) unit(obj kind.Instance) (*Unit, *Verdict) {
 	}
 	u, v := s.unitOf(k, obj)
 	if u != nil {
-		private.Of(u).Tried = true
+		u.Tried = true
 	}
 	return u, v
 }
@@ -99,6 +98,11 @@ func (s *Scheduler) unitOf(k *unitKind, obj kind.Instance) (u *Unit, v *Verdict)
 		}
 		u.namespace = s.cache.namespace(u.key.Namespace)
 		v = s.joinGang(u)
+	}
+	if v == nil && u.target() == "" && !u.finished() { // a bound unit must keep its resources, whatever its traits
+		if err := u.checkTraits(); err != nil {
+			return u, Fail(err)
+		}
 	}
 	return u, v
 }

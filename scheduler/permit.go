@@ -119,7 +119,7 @@ func outdates(decided, now *Unit) bool {
 		return true
 	}
 	sameMetadata := maps.Equal(a.GetLabels(), b.GetLabels()) && maps.Equal(a.GetAnnotations(), b.GetAnnotations())
-	return decided.key.kind.declared() && !sameMetadata
+	return decided.key.kind.StrictBind && !sameMetadata
 }
 
 // unitOf returns the latest version of an entry's unit, or nil if it no longer waits.

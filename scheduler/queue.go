@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -163,7 +162,7 @@ func (q *queue) drop(e *entry) {
 // push makes an entry that is in no heap ready or woken.
 func (q *queue) push(e *entry, to *entryHeap) {
 	e.state, e.woken, e.priority = ready, to == &q.woken, e.unit.Priority()
-	e.urgent = private.Of(e.unit).Urgent
+	e.urgent = e.unit.Urgent
 	heap.Push(to, e)
 	q.signal()
 }

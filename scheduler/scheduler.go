@@ -132,7 +132,6 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 		permits:  permits{waiting: make(map[unitKey]*waiting)},
 	}
 	private.Of(s).Hold = s.findHold
-	private.Of(s).Obstacle = s.findObstacle
 	private.Of(s).Exclusions = s.findExclusions
 	private.Of(s).Failing = func(least time.Duration) []failingUnit { return s.queue.failingUnits(least) }
 	s.failed, s.fail = context.WithCancelCause(context.Background())

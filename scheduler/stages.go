@@ -79,6 +79,13 @@ type Normalizer interface {
 	Normalize(c *Cycle, scores []int64)
 }
 
+// TieBreaker is a [Score] that also chooses among the targets with the highest total, even if its weight is 0. It appends the same number
+// of scores for each target. They are compared in the order of the plugins, and the first that is higher wins. If the plugin is a
+// [Grouper], its Grouping.Target must tell apart the targets that differ in them.
+type TieBreaker interface {
+	AppendTieScores(scores []int64, c *Cycle, t *Target) []int64
+}
+
 // Weigher is implemented by plugins whose scores count more than once, unless the weights of the scheduler's configuration say how often.
 type Weigher interface{ Weight() int64 }
 

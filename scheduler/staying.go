@@ -1,11 +1,9 @@
 package scheduler
 
-import "github.com/keelson-dev/keelson/internal/private"
-
-// staying returns how many members of u's gang are on each target. It omits the units of agents that are stopping: they return to the
-// queue, and a member that was placed in reliance on them would hold its target while they find none.
+// staying returns how many members of u's gang are on each target. With Traits.Gang, it omits those that are stopping: they return to
+// the queue, and a member that was placed in reliance on them would hold its target while they find none.
 func (s *Scheduler) staying(u *Unit) map[string]int {
-	if private.Of(u).Gang == "" {
+	if u.Gang == "" {
 		return s.cache.gang(u.gang)
 	}
 	c := s.cache

@@ -14,15 +14,13 @@ import (
 const succession = "Succession"
 
 // waitsToSucceed reports whether a unit has yet to be bound next to a predecessor. No result is shared between it and other units.
-func (u *Unit) waitsToSucceed() bool { return private.Of(u).Predecessor != "" && u.target() == "" }
+func (u *Unit) waitsToSucceed() bool { return u.Predecessor != "" && u.target() == "" }
 
 // predecessorAmong returns the unit that u replaces, or nil. A unit that was bound again after u is no longer its predecessor.
 func (u *Unit) predecessorAmong(units []*Unit) *Unit {
-	own := private.Of(u)
 	for _, other := range units {
-		fence := private.Of(other).Fence
-		boundEarlier := fence != 0 && (own.Fence == 0 || fence < own.Fence)
-		if boundEarlier && other.Object.GetUID() == own.Predecessor {
+		boundEarlier := other.Fence != 0 && (u.Fence == 0 || other.Fence < u.Fence)
+		if boundEarlier && other.Object.GetUID() == u.Predecessor {
 			return other
 		}
 	}
@@ -46,9 +44,9 @@ func (c *Cycle) preFilterInPlace() *Verdict {
 		return RejectForGood("its predecessor is not there, or has another owner").by(succession)
 	}
 	rival := func(other *Unit) bool {
-		return private.Of(other).Predecessor == private.Of(u).Predecessor && other.key != u.key
+		return other.Predecessor == u.Predecessor && other.key != u.key
 	}
-	if private.Of(old).Predecessor != "" || slices.ContainsFunc(t.Units, rival) {
+	if old.Predecessor != "" || slices.ContainsFunc(t.Units, rival) {
 		return RejectForGood("its predecessor has another successor, or is one itself").by(succession)
 	}
 	vacated := *c.Snapshot
@@ -74,7 +72,7 @@ func overlaps(t *Target) (all []Resources) {
 		return nil
 	}
 	for _, u := range t.Units {
-		if private.Of(u).Predecessor == "" {
+		if u.Predecessor == "" {
 			continue
 		}
 		if old := u.predecessorAmong(t.Units); old != nil {

@@ -7,20 +7,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-
-	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/workload/placement"
 )
 
-// lineage creates units of one declared kind, in one namespace and with one owner, that are pinned to the target a.
+// lineage creates units of one kind, in one namespace and with one owner, that are pinned to the target a.
 type lineage struct{ kind unitKind }
 
-func newLineage() *lineage {
-	l := &lineage{}
-	private.Of(&l.kind.Workload).Unit = func(kind.Instance) (*corev1.Pod, placement.Unit, error) { return nil, placement.Unit{}, nil }
-	return l
-}
+func newLineage() *lineage { return &lineage{} }
 
 // unit returns a unit that waits if its fence is 0.
 func (l *lineage) unit(uid, predecessor types.UID, fence, memory, gpus int64) *Unit {
@@ -34,7 +26,7 @@ func (l *lineage) unit(uid, predecessor types.UID, fence, memory, gpus int64) *U
 	}
 	u := newUnit(pod, pod)
 	u.key.kind, u.Requests = &l.kind, Resources{Memory: memory, Others: map[corev1.ResourceName]int64{"gpu": gpus}}
-	*private.Of(u) = placement.Unit{Predecessor: predecessor, Fence: fence}
+	u.Traits = Traits{Predecessor: predecessor, Fence: fence}
 	return u
 }
 
@@ -69,7 +61,7 @@ func TestSuccessorIsVerified(t *testing.T) {
 		"another namespace": {func(_, _ *Target, old *Unit) { old.key.Namespace = "other" }, "is not there"},
 		"another kind":      {func(_, _ *Target, old *Unit) { old.key.kind = &unitKind{} }, "is not there"},
 		"another owner":     {func(_, _ *Target, old *Unit) { old.Pod.OwnerReferences[0].UID = "other" }, "another owner"},
-		"a chain":           {func(_, _ *Target, old *Unit) { private.Of(old).Predecessor = "older" }, "is one itself"},
+		"a chain":           {func(_, _ *Target, old *Unit) { old.Predecessor = "older" }, "is one itself"},
 		"a second one":      {func(a, _ *Target, _ *Unit) { *a = *a.With(l.unit("rival", "old", 0, 1, 0)) }, "another successor"},
 	} {
 		old := l.unit("old", "", 1, 5, 0)

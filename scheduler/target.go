@@ -22,11 +22,13 @@ type Target struct {
 	Requested   Resources // the sum over Units; a unit that waits to replace another counts only with its excess
 	Units       []*Unit   // read-only
 
-	targetAttachment
+	privateTarget
 
 	seat  uint64    // its place among equals (see Snapshot.choose), and its slot in the cache
 	freed time.Time // when a bound unit last left it
 }
+
+type privateTarget = private.Fields[placement.Target]
 
 // Free is what is left.
 func (t *Target) Free() Resources { return t.Allocatable.minus(t.Requested) }
@@ -36,7 +38,7 @@ func (t *Target) With(u *Unit) *Target {
 	c := *t
 	c.Units = append(t.Units[:len(t.Units):len(t.Units)], u)
 	c.Requested = t.Requested.plus(u.Requests)
-	c.ownCensus().Add(private.Of(u), 1)
+	u.countIn(c.ownCensus(), 1)
 	c.recount(t)
 	return &c
 }
@@ -48,8 +50,8 @@ func (t *Target) replace(old, now *Unit) *Target {
 	c.Units[slices.Index(c.Units, old)] = now
 	c.Requested = t.Requested.minus(old.Requests).plus(now.Requests)
 	census := c.ownCensus()
-	census.Add(private.Of(now), 1)
-	census.Add(private.Of(old), -1)
+	now.countIn(census, 1)
+	old.countIn(census, -1)
 	c.recount(t)
 	return &c
 }
@@ -70,7 +72,7 @@ func (t *Target) Keep(stays func(*Unit) bool) *Target {
 			continue
 		}
 		c.Requested = c.Requested.minus(u.Requests)
-		census.Add(private.Of(u), -1)
+		u.countIn(census, -1)
 	}
 	if len(c.Units) == len(t.Units) {
 		return t
@@ -84,6 +86,14 @@ func (t *Target) ownCensus() *placement.Census {
 	own := private.Of(t)
 	own.Census = own.Census.Clone()
 	return &own.Census
+}
+
+// countIn counts the unit n times in a census. n may be negative.
+func (u *Unit) countIn(census *placement.Census, n int64) {
+	if u.Predecessor != "" {
+		census.Successors += n
+	}
+	census.Add(private.Of(u).Kin, n)
 }
 
 // takeUnits gives a target that is still being built the units of another, with all that is derived from them.

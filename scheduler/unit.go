@@ -14,7 +14,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/kubernetes/podresources"
-	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Unit is what is placed. It is immutable.
@@ -29,7 +28,10 @@ type Unit struct {
 	// Preferences are the terms by which others are preferred in its domains once it is placed, or elsewhere: the other ones of its pod.
 	Preferences []WeightedTerm
 
-	unitAttachment
+	Traits // from Workload.ReadUnit
+
+	// Tried means that a caller, such as [Scheduler.Explain], only asks where the unit would go. It may be among a target's Units already.
+	Tried bool
 
 	key       unitKey
 	gang      gang
@@ -51,13 +53,10 @@ func (u *Unit) Kind() *kind.Kind {
 	return u.key.kind.Units
 }
 
-// Evictable reports whether the unit's [Workload] has an Evict, and it is not a busy unit of an agent. A [Preemptor] must choose no
-// other unit as a victim.
-func (u *Unit) Evictable() bool { return u.hasEvict() && !u.busy() }
+// Evictable reports whether the unit's [Workload] has an Evict, and it is not Busy. A [Preemptor] must choose no other unit as a victim.
+func (u *Unit) Evictable() bool { return u.hasEvict() && !u.Busy }
 
 func (u *Unit) hasEvict() bool { return u.key.kind == nil || u.key.kind.Evict != nil }
-
-func (u *Unit) busy() bool { return private.Of(u).Busy }
 
 // stopping reports whether the unit has been deleted or asked to leave its target.
 func (u *Unit) stopping() bool {

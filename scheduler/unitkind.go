@@ -7,7 +7,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // unitKind is one kind of unit of a scheduler: Config.Workload, or an entry of its More.
@@ -40,18 +39,15 @@ func (s *Scheduler) addKind(w Workload) {
 	s.kinds = append(s.kinds, k)
 }
 
-// declared reports whether the control plane manages these units for a pool of agents.
-func (k *unitKind) declared() bool { return private.Of(&k.Workload).Unit != nil }
-
 func (k *unitKind) key(obj kind.Instance) unitKey { return unitKey{controller.KeyOf(obj), k} }
 
 func (k *unitKind) unit(obj kind.Instance) (*Unit, error) {
-	pod, attached, err := k.readUnit(obj)
+	pod, traits, err := k.Read(obj)
 	if err != nil {
 		return nil, err
 	}
 	u := newUnit(obj, pod)
-	*private.Of(u) = attached
+	u.Traits = traits
 	u.key.kind, u.alike = k, mix(u.alike, k.index)
 	return u, nil
 }

@@ -3,7 +3,6 @@ package scheduler
 import (
 	"slices"
 
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
 
@@ -16,7 +15,7 @@ type victim struct {
 func newVictim(units ...*Unit) *victim {
 	v := &victim{units: units}
 	for _, u := range units {
-		h := harm.Of(u.Pod, u.Priority(), private.Of(u).DeletionCost, !u.stopping() || u.key.kind.isPods())
+		h := harm.Of(u.Pod, u.Priority(), u.DeletionCost, !u.stopping() || u.key.kind.isPods())
 		v.harm.Add(&h)
 	}
 	return v
@@ -62,7 +61,7 @@ func (x *victimIndex) gangOf(u *Unit) gangVictim {
 	}
 	if rules.EvictedWhole {
 		if units := slices.DeleteFunc(x.s.cache.unitsOf(u.gang), func(u *Unit) bool { return !u.hasEvict() }); len(units) > 0 {
-			g.whole, g.busy = newVictim(units...), slices.ContainsFunc(units, (*Unit).busy)
+			g.whole, g.busy = newVictim(units...), slices.ContainsFunc(units, func(u *Unit) bool { return u.Busy })
 		}
 	}
 	x.gangs[u.gang] = g

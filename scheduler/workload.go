@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -16,8 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/workload/placement"
 )
 
 // Workload says what is placed where. The zero value is pods on nodes; [Place] makes one from own kinds.
@@ -37,6 +36,12 @@ type Workload struct {
 	// number of units.
 	Node func(target kind.Instance) *corev1.Node
 
+	// ReadUnit and ReadTarget are used instead of Pod and Node, which must then be nil, and have the same rules. ReadUnit also returns the
+	// unit's [Traits]. An error is reported in an event of that object, and affects no other: a unit is not placed, but keeps the resources
+	// that it had, and a target gets no further units.
+	ReadUnit   func(unit kind.Instance) (*corev1.Pod, Traits, error)
+	ReadTarget func(target kind.Instance) (*corev1.Node, error)
+
 	// Bind writes the decision.
 	Bind func(ctx context.Context, c client.Client, unit kind.Instance, target string) error
 
@@ -46,15 +51,22 @@ type Workload struct {
 	// It also releases the bound members of a gang whose other members cannot be bound; without it they stay.
 	Evict func(ctx context.Context, c client.Client, unit kind.Instance, why string) error
 
-	// More are further kinds of unit, each with its own Units, Pod, Bind and Evict. All kinds share the targets and their resources,
-	// the queue, quotas and gangs, and preempt each other. An entry's Targets must be nil or the same kind, and its Node is not used.
+	// StrictBind specifies that Bind binds only the version of the unit that it is given, and returns a conflict for any other. A conflict
+	// then causes no event, and a change of the unit's labels or annotations ends a wait at [Permit], as a change of its spec always does.
+	StrictBind bool
+
+	// OmitScheduledEvents saves the write of the event Scheduled for each unit that is bound.
+	OmitScheduledEvents bool
+
+	// More are further kinds of unit, each with its own value for all of the above but the targets. All kinds share the targets and their
+	// resources, the queue, quotas and gangs, and preempt each other. An entry's Targets must be nil or the same kind, and its Node and
+	// ReadTarget are not used.
 	// A kind without Evict is never a victim. Units of different kinds can have the same name; plugins tell them apart by Unit.Kind.
 	More []Workload
-
-	workloadAttachment
 }
 
 // Place makes a workload of own kinds, without Evict. A Bind that returns a conflict error is tried again with the unit's next state.
+// To set ReadUnit or ReadTarget in the result, pass nil for pod or node.
 func Place[U, T kind.Instance](units kind.Type[U], targets kind.Type[T], pod func(U) *corev1.Pod, node func(T) *corev1.Node,
 	bind func(ctx context.Context, c client.Client, unit U, target string) error,
 ) Workload {
@@ -87,21 +99,21 @@ func podsOnNodes() Workload {
 }
 
 func (w *Workload) validate() error {
-	if w.Units == nil && w.Targets == nil && w.Pod == nil && w.Node == nil && w.Bind == nil && w.Evict == nil {
-		more := w.More
-		*w = podsOnNodes()
-		w.More = more
+	if !w.describesUnits() && !w.describesTargets() {
+		pods := podsOnNodes()
+		pods.StrictBind, pods.OmitScheduledEvents, pods.More = w.StrictBind, w.OmitScheduledEvents, w.More
+		*w = pods
 	}
-	if field := w.missing(); field != "" {
-		return fmt.Errorf("scheduler: Workload.%s: required", field)
+	if problem := w.problem(); problem != "" {
+		return fmt.Errorf("scheduler: Workload.%s", problem)
 	}
+
 	seen := []*kind.Kind{w.Units}
 	for i, m := range w.More {
-		m.Targets, m.Node = cmp.Or(m.Targets, w.Targets), w.Node
-		private.Of(&m).Target = private.Of(w).Target
-		switch field := m.missing(); {
-		case field != "":
-			return fmt.Errorf("scheduler: Workload.More[%d].%s: required", i, field)
+		m.Targets, m.Node, m.ReadTarget = cmp.Or(m.Targets, w.Targets), w.Node, w.ReadTarget
+		switch problem := m.problem(); {
+		case problem != "":
+			return fmt.Errorf("scheduler: Workload.More[%d].%s", i, problem)
 		case !m.Targets.Is(w.Targets):
 			return fmt.Errorf("scheduler: Workload.More[%d].Targets is %s: want nil or %s", i, m.Targets, w.Targets)
 		case len(m.More) > 0:
@@ -114,19 +126,33 @@ func (w *Workload) validate() error {
 	return nil
 }
 
-// missing returns the first required field that is nil, or "".
-func (w *Workload) missing() string {
+func (w *Workload) describesUnits() bool {
+	reads := w.Pod != nil || w.ReadUnit != nil
+	writes := w.Bind != nil || w.Evict != nil
+	return w.Units != nil || reads || writes
+}
+
+func (w *Workload) describesTargets() bool {
+	return w.Targets != nil || w.Node != nil || w.ReadTarget != nil
+}
+
+// problem returns the first field that is wrong and why, or "".
+func (w *Workload) problem() string {
 	switch {
 	case w.Units == nil:
-		return "Units"
+		return "Units: required"
 	case w.Targets == nil:
-		return "Targets"
-	case w.Pod == nil && private.Of(w).Unit == nil:
-		return "Pod"
-	case w.Node == nil && private.Of(w).Target == nil:
-		return "Node"
+		return "Targets: required"
+	case w.Pod == nil && w.ReadUnit == nil:
+		return "Pod: required"
+	case w.Pod != nil && w.ReadUnit != nil:
+		return "Pod: must be nil, since ReadUnit is set"
+	case w.Node == nil && w.ReadTarget == nil:
+		return "Node: required"
+	case w.Node != nil && w.ReadTarget != nil:
+		return "Node: must be nil, since ReadTarget is set"
 	case w.Bind == nil:
-		return "Bind"
+		return "Bind: required"
 	}
 	return ""
 }
@@ -134,27 +160,30 @@ func (w *Workload) missing() string {
 // isPods says whether units are the API's own pods, whose status carries the PodScheduled condition.
 func (w *Workload) isPods() bool { return w.Units.Is(kind.Pod.Kind()) }
 
-func (w *Workload) readUnit(obj kind.Instance) (*corev1.Pod, placement.Unit, error) {
-	if read := private.Of(w).Unit; read != nil {
-		return read(obj)
+// Read returns a unit as the scheduler sees it, through ReadUnit or Pod.
+func (w *Workload) Read(unit kind.Instance) (*corev1.Pod, Traits, error) {
+	switch {
+	case w.ReadUnit != nil:
+		return w.ReadUnit(unit)
+	case w.Pod != nil:
+		return w.Pod(unit), Traits{}, nil
 	}
-	return w.Pod(obj), placement.Unit{}, nil
+	return nil, Traits{}, errors.New("scheduler: Workload.Pod: required")
 }
 
-func (w *Workload) readTarget(obj kind.Instance) (*corev1.Node, placement.Target, error) {
-	if read := private.Of(w).Target; read != nil {
-		return read(obj)
+func (w *Workload) readTarget(obj kind.Instance) (*corev1.Node, error) {
+	if w.ReadTarget != nil {
+		return w.ReadTarget(obj)
 	}
-	return w.Node(obj), placement.Target{}, nil
+	return w.Node(obj), nil
 }
 
 func (w *Workload) target(obj kind.Instance) (*Target, error) {
-	node, attached, err := w.readTarget(obj)
+	node, err := w.readTarget(obj)
 	if err != nil {
 		return nil, err
 	}
 	t := &Target{Name: obj.GetName(), Object: obj, Node: node, Allocatable: ResourcesOf(node.Status.Allocatable)}
-	*private.Of(t) = attached
 	if _, limited := node.Status.Allocatable[corev1.ResourcePods]; !limited && !w.Targets.Is(kind.Node.Kind()) { // a node says it once its agent is there
 		t.Allocatable.Pods = math.MaxInt64
 	}

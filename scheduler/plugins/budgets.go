@@ -4,28 +4,22 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/internal/private"
-	"github.com/keelson-dev/keelson/internal/workload/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 )
-
-// budgetsAttachment is an alias, which keeps the embedded field unexported.
-type budgetsAttachment = private.Fields[placement.Budgets]
 
 // budgets indexes disruption budgets by the units that they can select.
 type budgets map[budgetScope][]*budget
 
-// budgetScope is either the namespace of PodDisruptionBudgets, or the key of an attached budget.
+// budgetScope is either the namespace of PodDisruptionBudgets, or a key of Preemption.UnitBudgets.
 type budgetScope struct {
 	namespace string
-	key       types.UID
+	key       string
 }
 
 func scopeOf(u *scheduler.Unit) budgetScope {
-	if key := private.Of(u).Budget; key != "" {
-		return budgetScope{key: key}
+	if u.Budget != "" {
+		return budgetScope{key: u.Budget}
 	}
 	return budgetScope{namespace: u.Pod.Namespace}
 }
@@ -50,12 +44,11 @@ func readBudgets(list []*policyv1.PodDisruptionBudget) budgets {
 	return out
 }
 
-func attachedBudgets(allowed map[types.UID]int32) budgets {
-	out := make(budgets, len(allowed))
+// addKeyed adds the budgets of Preemption.UnitBudgets.
+func (b budgets) addKeyed(allowed map[string]int32) {
 	for key, n := range allowed {
-		out[budgetScope{key: key}] = []*budget{{selector: labels.Everything(), allowed: n}}
+		b[budgetScope{key: key}] = []*budget{{selector: labels.Everything(), allowed: n}}
 	}
-	return out
 }
 
 // violations adds the evictions of units to taken, and returns how many of them exceed a budget.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
@@ -22,11 +21,15 @@ import (
 // is evicted whole counts as one victim, with all its pods on any node.
 type Preemption struct {
 	podsOnly
-	budgetsAttachment
 
 	// Budgets returns the PodDisruptionBudgets to respect. If it is nil and the units are pods, those in the cluster
 	// are used.
 	Budgets func() []*policyv1.PodDisruptionBudget
+
+	// UnitBudgets returns how many more evictions each scheduler.Traits.Budget allows. A key that it lacks has no limit. Like a
+	// PodDisruptionBudget, it is exceeded if no other victims suffice: to forbid that, wrap the plugin and check Victims.Violations. It is
+	// called concurrently, for each attempt to preempt. Nil means none.
+	UnitBudgets func() map[string]int32
 
 	cluster *controller.Informer[*policyv1.PodDisruptionBudget] // may be nil
 }
@@ -120,15 +123,19 @@ func (p *Preemption) CountViolations(plugin scheduler.Preemptor) func(victims []
 }
 
 func (p *Preemption) budgets() budgets {
-	switch attached := *private.Of(p); {
-	case attached != nil:
-		return attachedBudgets(attached())
+	var list []*policyv1.PodDisruptionBudget
+	switch {
 	case p.Budgets != nil:
-		return readBudgets(p.Budgets())
+		list = p.Budgets()
 	case p.cluster != nil:
-		return readBudgets(p.cluster.List())
+		list = p.cluster.List()
 	}
-	return nil
+
+	all := readBudgets(list)
+	if p.UnitBudgets != nil {
+		all.addKeyed(p.UnitBudgets())
+	}
+	return all
 }
 
 // ineligible returns why a unit may not preempt, either at all or while its earlier victims are leaving.
@@ -355,7 +362,7 @@ func byImportance(a, b *victim) int {
 
 func harmOf(units []*scheduler.Unit) (h harm.Harm) {
 	for _, u := range units {
-		one := harm.Of(u.Pod, u.Priority(), private.Of(u).DeletionCost, !stopping(u))
+		one := harm.Of(u.Pod, u.Priority(), u.DeletionCost, !stopping(u))
 		h.Add(&one)
 	}
 	return h

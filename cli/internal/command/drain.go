@@ -151,8 +151,11 @@ func (r *remote) hasEnded(k *kind.Kind, unit kind.Instance) bool {
 	var phase corev1.PodPhase
 	for _, w := range append([]scheduler.Workload{first}, first.More...) {
 		places := w.Units != nil && w.Units.Is(k) && w.Units.Version == k.Version
-		if places && w.Pod != nil {
-			phase = w.Pod(unit).Status.Phase
+		if !places {
+			continue
+		}
+		if pod, _, err := w.Read(unit); err == nil {
+			phase = pod.Status.Phase
 		}
 	}
 	return agentapi.EndOf(unit, phase) != ""

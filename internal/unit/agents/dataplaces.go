@@ -211,7 +211,7 @@ func (p *dataPlaces) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 			taken = taken.With(&scheduler.Unit{Requests: scheduler.ResourcesOf(resourceList(place.resources))})
 		}
 	}
-	if taken != t && (resourceFit{}).Filter(c, taken) != nil {
+	if taken != t && (resourceFit{pool: p.pool}).Filter(c, taken) != nil {
 		return scheduler.Reject("node(s) kept their capacity for a unit that has its data there")
 	}
 	return nil
@@ -227,6 +227,6 @@ func (p *dataPlaces) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 }
 
 // Requeue implements scheduler.Requeuer.
-func (*dataPlaces) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
-	return e.Kind == scheduler.OtherChanged || resourceFit{}.Requeue(u, e)
+func (p *dataPlaces) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
+	return e.Kind == scheduler.OtherChanged || resourceFit{pool: p.pool}.Requeue(u, e)
 }

@@ -25,7 +25,7 @@ func (dataSpread) Name() string { return "AgentDataSpread" }
 // Score implements scheduler.Score.
 func (dataSpread) Score(*scheduler.Cycle, *scheduler.Target) int64 { return 0 }
 
-// AppendTieScores implements placement.TieBreaker. Among agents with the same pinnedScores, it prefers the most free capacity.
+// AppendTieScores implements scheduler.TieBreaker. Among agents with the same pinnedScores, it prefers the most free capacity.
 func (dataSpread) AppendTieScores(scores []int64, c *scheduler.Cycle, t *scheduler.Target) []int64 {
 	data := private.Of(c.Unit).Data
 	if !data.Keep {
@@ -54,7 +54,7 @@ func pinnedDemand(t *scheduler.Target) placement.Demand {
 	for _, u := range t.Units {
 		own := private.Of(u)
 		// A returning unit still counts as absent.
-		if isReturning := own.Fence == 0 && own.Data.Target == t.Name; own.Data.Keep && !isReturning {
+		if isReturning := u.Fence == 0 && own.Data.Target == t.Name; own.Data.Keep && !isReturning {
 			sum.Add(own.Data.Resources, 1)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/matching"
@@ -167,7 +168,7 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	status := d.status(unit)
 	needs, _ := d.needs(unit) // readUnit returns the same error
 	pod, placed, err := d.readUnit(unit)
-	item := &matching.Item{Kind: d.Units, Needs: needs, Gang: placed.Gang, Group: placed.Group}
+	item := &matching.Item{Kind: d.Units, Needs: needs, Gang: placed.Gang, Group: private.Of(&placed).Group}
 	if a := s.agents[d.occupiedAgent(unit)]; a != nil {
 		a.held = true
 	}

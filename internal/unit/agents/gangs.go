@@ -8,7 +8,6 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -19,7 +18,7 @@ type gangs struct{}
 func (gangs) Name() string { return "AgentGangs" }
 
 // GangOf implements scheduler.Ganger.
-func (gangs) GangOf(u *scheduler.Unit) string { return private.Of(u).Gang }
+func (gangs) GangOf(u *scheduler.Unit) string { return u.Gang }
 
 // Gang implements scheduler.Ganger. The scheduler takes the minimum from the members.
 func (gangs) Gang(string) (scheduler.Gang, *scheduler.Verdict) {

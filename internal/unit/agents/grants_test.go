@@ -18,7 +18,6 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
-	"github.com/keelson-dev/keelson/internal/workload/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -191,6 +190,6 @@ func TestThePodOfAUnitHasItsTruePriorityAndStartTime(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, int32(3), *pod.Spec.Priority)
 		require.Equal(t, started, pod.Status.StartTime)
-		require.Equal(t, placement.Unit{Busy: true, DeletionCost: 7, Gang: "default/g", GangSize: 2}, attached)
+		require.Equal(t, scheduler.Traits{Busy: true, DeletionCost: 7, Gang: "default/g", GangSize: 2}, attached)
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
@@ -50,7 +49,7 @@ func (d *declared) pinToPredecessor(unit kind.Instance, needs *agent.Needs) {
 // successorRequest returns how much of a resource the successor of a unit on a target requests, or 0 if it has none.
 func successorRequest(t *scheduler.Target, u *scheduler.Unit, name string) int64 {
 	for _, other := range t.Units {
-		if private.Of(other).Predecessor == u.Object.GetUID() {
+		if other.Predecessor == u.Object.GetUID() {
 			return requestOf(other, name)
 		}
 	}

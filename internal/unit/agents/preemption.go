@@ -6,12 +6,10 @@ import (
 	"math"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/unitset"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -19,9 +17,9 @@ import (
 )
 
 // budgetOf returns the UID of the set whose disruption budget a bound unit counts against, or "".
-func (d *declared) budgetOf(unit kind.Instance) types.UID {
+func (d *declared) budgetOf(unit kind.Instance) string {
 	if d.view.InSet(unit) && d.status(unit).Available() {
-		return controller.OwnerOf(unit).UID
+		return string(controller.OwnerOf(unit).UID)
 	}
 	return ""
 }
@@ -35,7 +33,7 @@ type preemption struct {
 
 func (p *pool) newPreemption() *preemption {
 	plugin := &preemption{pool: p}
-	*private.Of(&plugin.inner) = plugin.budgets
+	plugin.inner.UnitBudgets = plugin.budgets
 	return plugin
 }
 
@@ -71,12 +69,12 @@ func disruptions(set kind.Instance) int32 {
 	return math.MaxInt32
 }
 
-func (p *preemption) budgets() map[types.UID]int32 {
-	all := map[types.UID]int32{}
+func (p *preemption) budgets() map[string]int32 {
+	all := map[string]int32{}
 	for _, sets := range p.sets {
 		for _, set := range sets.List() {
 			if allowed, limited := unitset.Disruptions(set); limited {
-				all[set.GetUID()] = allowed
+				all[string(set.GetUID())] = allowed
 			}
 		}
 	}
@@ -123,9 +121,9 @@ func (*preemption) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
 	if e.Kind != scheduler.UnitChanged || e.Was == nil {
 		return e.Kind == scheduler.OtherChanged
 	}
-	was, now := private.Of(e.Was), private.Of(e.Unit)
-	exposed := was.Busy || *e.Unit.Pod.Spec.Priority < *e.Was.Pod.Spec.Priority || (was.Budget != "" && now.Budget == "")
-	return exposed && !now.Busy && *e.Unit.Pod.Spec.Priority < *u.Pod.Spec.Priority
+	was, now := e.Was, e.Unit
+	exposed := was.Busy || *now.Pod.Spec.Priority < *was.Pod.Spec.Priority || (was.Budget != "" && now.Budget == "")
+	return exposed && !now.Busy && *now.Pod.Spec.Priority < *u.Pod.Spec.Priority
 }
 
 // evict preempts a unit. The scheduler has chosen it from its caches, so busy units and budgets are checked again.

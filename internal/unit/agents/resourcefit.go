@@ -15,11 +15,23 @@ import (
 
 // resourceFit is plugins.Resources, except that a unit takes nothing from the capacity for a withdrawn device that it still holds.
 // Preempting that unit therefore frees nothing either.
-type resourceFit struct{ plugins.Resources }
+type resourceFit struct {
+	plugins.Resources
+	pool *pool
+}
+
+// devicesOn returns the IDs that an agent offers, by resource.
+func (f resourceFit) devicesOn(t *scheduler.Target) map[string][]string {
+	if !f.pool.devices.offered.Load() { // most pools have none, and need no call of Offer
+		return nil
+	}
+	offer, _ := f.pool.offer(t.Object) // an agent for which it panics is no target
+	return offer.Devices
+}
 
 // Filter implements scheduler.Filter.
 func (f resourceFit) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
-	offered := private.Of(t).Devices
+	offered := f.devicesOn(t)
 	if len(offered) == 0 {
 		return f.Resources.Filter(c, t)
 	}
@@ -56,8 +68,8 @@ func (f resourceFit) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 
 // Requeue implements scheduler.Requeuer. A device that replaces a withdrawn one adds capacity, although the number stays the same.
 func (f resourceFit) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
-	if e.Kind == scheduler.TargetChanged && needsDevices(u, e.New) {
-		if !maps.EqualFunc(private.Of(e.Old).Devices, private.Of(e.New).Devices, slices.Equal) {
+	if e.Kind == scheduler.TargetChanged && f.needsDevices(u, e.New) {
+		if !maps.EqualFunc(f.devicesOn(e.Old), f.devicesOn(e.New), slices.Equal) {
 			return true
 		}
 	}
@@ -69,8 +81,8 @@ func requestOf(u *scheduler.Unit, name string) int64 {
 	return amount.Value()
 }
 
-func needsDevices(u *scheduler.Unit, t *scheduler.Target) bool {
-	for name, ids := range private.Of(t).Devices {
+func (f resourceFit) needsDevices(u *scheduler.Unit, t *scheduler.Target) bool {
+	for name, ids := range f.devicesOn(t) {
 		if len(ids) > 0 && requestOf(u, name) > 0 {
 			return true
 		}

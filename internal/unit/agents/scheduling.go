@@ -97,7 +97,7 @@ func (p *Pools) declaredFor(unit kind.Instance) (found *declared) {
 func (p *pool) plugins(places *dataPlaces) []scheduler.Plugin {
 	closed, failures := p.failures.Plugins()
 	return append([]scheduler.Plugin{
-		readyFilter{pool: p}, cordons{p}, plugins.Taints{}, affinity{pool: p}, resourceFit{}, gangs{}, p.newPreemption(),
+		readyFilter{pool: p}, cordons{p}, plugins.Taints{}, affinity{pool: p}, resourceFit{pool: p}, gangs{}, p.newPreemption(),
 		closed, failures, spread{places}, siblingScore{p}, dataSpread{}, places, ephemeralFilter{p}, retryScore{p}, wakeScore{p},
 	}, p.Stages...)
 }

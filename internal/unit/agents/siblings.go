@@ -43,8 +43,8 @@ func isScore(p scheduler.Plugin) bool {
 
 // appliesTo excludes the units that have one agent anyway, and those of arrays and gangs, which are not each other's substitutes.
 func (s siblingScore) appliesTo(u *scheduler.Unit) bool {
-	own, view := private.Of(u), s.pool.declaredOf(u).view
-	return own.Group == "" && own.Gang == "" && view.ReplacedBySet(u.Object) && !view.PerAgent(u.Object)
+	view := s.pool.declaredOf(u).view
+	return private.Of(u).Group == "" && u.Gang == "" && view.ReplacedBySet(u.Object) && !view.PerAgent(u.Object)
 }
 
 // kinOf returns the set and the generation for which a unit counts. It leaves Group empty.
@@ -102,7 +102,7 @@ func (siblingScore) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 	return maxSiblingScore / (1 + crowding(t, c.Unit) - int64(least))
 }
 
-// AppendTieScores implements placement.TieBreaker. Its score is lower for each further sibling, whereas Score levels off.
+// AppendTieScores implements scheduler.TieBreaker. Its score is lower for each further sibling, whereas Score levels off.
 func (siblingScore) AppendTieScores(scores []int64, c *scheduler.Cycle, t *scheduler.Target) []int64 {
 	if _, applies := scheduler.Load[leastCrowding](c); !applies {
 		return scores

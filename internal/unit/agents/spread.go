@@ -84,7 +84,7 @@ func (p spread) membersOn(t *scheduler.Target, u *scheduler.Unit) (n headcount) 
 			n = n.plus(headcountOf(kin), units)
 		}
 	}
-	if !own.Tried {
+	if !u.Tried {
 		return n
 	}
 

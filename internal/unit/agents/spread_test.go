@@ -47,7 +47,7 @@ func TestATriedUnitIsNotInItsOwnWay(t *testing.T) {
 	target := (&scheduler.Target{}).With(replicaOf("web", "a", 0, false)).With(replicaOf("web", "a", 1, false))
 	for number, others := range []int{1, 1, 2} {
 		tried := replicaOf("web", "a", number, false)
-		private.Of(tried).Tried = true
+		tried.Tried = true
 		require.EqualValues(t, others, spread{&dataPlaces{}}.membersOn(target, tried).all)
 	}
 }

@@ -170,8 +170,10 @@ func (u *unitKind) agentOf(unit kind.Instance) string { return *u.binding(unit) 
 func (u *unitKind) ended(unit kind.Instance) bool {
 	defer func() { _ = recover() }() // The scheduler reports a unit for which Pod panics. It must not keep the others from moving.
 	var phase corev1.PodPhase
-	if w := u.pools.workloadOf(u.Units); w != nil && w.Units.Version == u.Units.Version && w.Pod != nil {
-		phase = w.Pod(unit).Status.Phase
+	if w := u.pools.workloadOf(u.Units); w != nil && w.Units.Version == u.Units.Version {
+		if pod, _, err := w.Read(unit); err == nil {
+			phase = pod.Status.Phase
+		}
 	}
 	return agentapi.EndOf(unit, phase) != ""
 }
@@ -184,21 +186,24 @@ func WithEnds(w scheduler.Workload, configs []Config) scheduler.Workload {
 		w.More[i] = WithEnds(more, configs)
 	}
 	bindsUnits := func(c Config) bool { return c.Units != nil && w.Units != nil && c.Units.Is(w.Units) }
-	if w.Pod == nil || !slices.ContainsFunc(configs, bindsUnits) {
+	// scheduler.New reports a workload that has neither function, or both.
+	readable := (w.Pod == nil) != (w.ReadUnit == nil)
+	if !readable || !slices.ContainsFunc(configs, bindsUnits) {
 		return w
 	}
 
-	asPod := w.Pod
-	w.Pod = func(unit kind.Instance) *corev1.Pod {
-		pod := asPod(unit)
-		if pod == nil { // the scheduler reports that
-			return nil
+	original := w
+	w.Pod = nil
+	w.ReadUnit = func(unit kind.Instance) (*corev1.Pod, scheduler.Traits, error) {
+		pod, traits, err := original.Read(unit)
+		if err != nil || pod == nil { // the scheduler reports both
+			return pod, traits, err
 		}
 		if end := agentapi.EndOf(unit, pod.Status.Phase); end != "" {
 			pod = new(*pod) // the application may share it
 			pod.Status.Phase = end
 		}
-		return pod
+		return pod, traits, nil
 	}
 	return w
 }

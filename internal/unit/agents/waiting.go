@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/collection/ttlcache"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/unitneeds"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 	"github.com/keelson-dev/keelson/internal/unit/unitstatus"
@@ -121,7 +120,7 @@ func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error
 		return err
 	}
 	obstacle := unitstatus.DataObstacle(r.status(unit))
-	if v := private.Of(r.scheduler).Obstacle(unit); v != nil && obstacle == "" {
+	if v := r.scheduler.Obstacle(unit); v != nil && obstacle == "" {
 		if r.queueMoves(unit, v) {
 			return nil
 		}

@@ -21,42 +21,46 @@ func (p *pool) schedulerConfig() scheduler.Config {
 	var all []scheduler.Workload
 	for _, u := range p.kinds {
 		d := u.declared
-		w := scheduler.Workload{Units: d.Units, Bind: d.bind, Evict: d.evict}
-		*private.Of(&w) = placement.Reader{Unit: d.readUnit, Target: p.readAgent}
-		all = append(all, w)
+		all = append(all, scheduler.Workload{
+			Units: d.Units, ReadUnit: d.readUnit, Bind: d.bind, Evict: d.evict, StrictBind: true,
+			OmitScheduledEvents: true, // the status names the agent, and an event would be one write in five
+		})
 	}
 	w := all[0]
-	w.Targets, w.More = p.Kind, all[1:]
+	w.Targets, w.ReadTarget, w.More = p.Kind, p.readAgent, all[1:]
 	return scheduler.Config{Workload: w, ReserveAfter: p.ReserveAfter}
 }
 
 // readUnit returns a unit as a pod, and the properties for which a pod has no field.
-func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, error) {
+func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, scheduler.Traits, error) {
 	s := d.status(unit)
 	needs, err := d.needs(unit)
 	if err == nil && s.Agent == "" && !s.Ended() {
 		err = d.validate(&needs) // it may have been stored under an earlier declaration
 	}
 	if err != nil {
-		return nil, placement.Unit{}, err
+		return nil, scheduler.Traits{}, err
 	}
 	pod := podOf(unit, s, &needs)
-	attached := placement.Unit{Predecessor: d.predecessor(unit, &needs).UID, Fence: s.Fence}
-	attached.Urgent = unitstatus.CauseOf(s) == unitstate.CauseWaking
+	traits := scheduler.Traits{Predecessor: d.predecessor(unit, &needs).UID, Fence: s.Fence}
+	traits.Urgent = unitstatus.CauseOf(s) == unitstate.CauseWaking
 	if needs.Gang != "" {
-		attached.Gang, attached.GangSize = unit.GetNamespace()+"/"+needs.Gang, needs.GangSize
+		traits.Gang, traits.GangSize = unit.GetNamespace()+"/"+needs.Gang, needs.GangSize
 	}
-	attached.Kin = kinOf(pod)
-	attached.Group, attached.Spread = d.spreadOf(unit, &needs)
-	attached.Vacates = attached.Group != "" && pod.DeletionTimestamp != nil && !pinned(s)
+
+	derived := private.Of(&traits) // what the pool's plugins would otherwise read from the object, for each target
+	derived.Kin = kinOf(pod)
+	derived.Group, derived.Spread = d.spreadOf(unit, &needs)
+	derived.Vacates = derived.Group != "" && pod.DeletionTimestamp != nil && !pinned(s)
 	if data := s.Data(); data != nil {
-		attached.Data = placement.Data{Keep: true, Target: data.Agent, Resources: needs.Resources}
+		derived.Data = placement.Data{Keep: true, Target: data.Agent, Resources: needs.Resources}
 	}
+
 	if unitstatus.Holds(s) {
-		attached.Busy = needs.Busy && pod.DeletionTimestamp == nil
-		attached.DeletionCost, attached.Budget, attached.Devices = needs.DeletionCost, d.budgetOf(unit), devicesOf(s)
+		traits.Busy = needs.Busy && pod.DeletionTimestamp == nil
+		traits.DeletionCost, traits.Budget, derived.Devices = needs.DeletionCost, d.budgetOf(unit), devicesOf(s)
 	}
-	return pod, attached, nil
+	return pod, traits, nil
 }
 
 func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.Pod {
@@ -98,11 +102,11 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 	return pod
 }
 
-// readAgent returns an agent as a node, and the properties for which a node has no field.
-func (p *pool) readAgent(obj kind.Instance) (*corev1.Node, placement.Target, error) {
+// readAgent returns an agent as a node.
+func (p *pool) readAgent(obj kind.Instance) (*corev1.Node, error) {
 	offer, err := p.validOffer(obj)
 	if err != nil {
-		return nil, placement.Target{}, err
+		return nil, err
 	}
 	p.noteCordon(obj)
 	if len(offer.Devices) > 0 {
@@ -114,7 +118,7 @@ func (p *pool) readAgent(obj kind.Instance) (*corev1.Node, placement.Target, err
 	for _, taint := range offer.Taints {
 		node.Spec.Taints = append(node.Spec.Taints, corev1.Taint{Key: taint, Effect: corev1.TaintEffectNoSchedule})
 	}
-	return node, placement.Target{Devices: offer.Devices}, nil
+	return node, nil
 }
 
 func metaOf(obj kind.Instance) metav1.ObjectMeta {

@@ -33,19 +33,16 @@ func (c Census) Clone() Census {
 	return c
 }
 
-// Add counts a unit n times. n may be negative.
-func (c *Census) Add(u *Unit, n int64) {
-	if u.Predecessor != "" {
-		c.Successors += n
-	}
-	if u.Kin == (Kin{}) {
+// Add counts n units of a Kin. n may be negative.
+func (c *Census) Add(kin Kin, n int64) {
+	if kin == (Kin{}) {
 		return
 	}
 
-	i := slices.IndexFunc(c.counts, func(count kinCount) bool { return count.kin == u.Kin })
+	i := slices.IndexFunc(c.counts, func(count kinCount) bool { return count.kin == kin })
 	switch {
 	case i < 0:
-		c.counts = append(c.counts, kinCount{kin: u.Kin, units: n})
+		c.counts = append(c.counts, kinCount{kin: kin, units: n})
 	case c.counts[i].units+n == 0:
 		c.counts = slices.Delete(c.counts, i, i+1)
 	default:

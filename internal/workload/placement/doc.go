@@ -1,8 +1,8 @@
-// Package placement carries the information about declared units and their agents that the scheduler needs, and that a pod or a node has no
-// field for.
+// Package placement has what the scheduler precomputes for the plugins of declared units and their agents.
 //
-// The exported types of the scheduler hold these values with package private, so none of this is part of their API. The values of units and
-// targets are read-only once the scheduler has created them.
+// The exported types of the scheduler hold these values with package private. They only save time: all of them follow from the objects of
+// the units, which any plugin can read. A property on which the scheduler itself acts belongs in scheduler.Traits. The values are
+// read-only once the scheduler has created them.
 package placement
 
 // Tested in internal/tests/sets.

@@ -1,49 +1,23 @@
 package placement
 
-import (
-	"maps"
+import "maps"
 
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
-
-	"github.com/keelson-dev/keelson/apiserver/kind"
-)
-
-// Unit is attached to a scheduler.Unit. The zero value is that of a pod.
+// Unit is the hidden part of scheduler.Traits. The zero value is that of a pod.
 type Unit struct {
-	// Busy protects a bound unit from preemption, and with it a gang that is evicted whole.
-	Busy bool
-
-	// DeletionCost orders victims of one priority, before their start times do. The lowest goes first.
-	DeletionCost int32
-
-	// Gang is the namespace and name of its gang. GangSize is that gang's minimum. Units that disagree about it form different gangs.
-	Gang     string
-	GangSize int
-
-	// Budget is the key in Budgets that its eviction counts against, or empty.
-	Budget types.UID
-
-	// Devices has the IDs that it holds, by resource.
+	// Devices has the IDs that the unit holds, by resource.
+	// Hidden: it only saves a filter from reading each unit's status again. An application's plugin reads Unit.Object.
 	Devices map[string][]string
 
-	// Predecessor is the unit that must leave its target before it starts, or empty. While it waits, its pod must name that target.
-	Predecessor types.UID
-
-	// Urgent puts a waiting unit ahead of the others of its priority.
-	Urgent bool
-
-	// Fence orders the bindings of units. It is 0 for one that is not bound.
-	Fence int64
-
+	// Kin is the key under which Target.Census counts the unit.
+	// Hidden: it describes the sets of agents. An application's plugin compares the objects of Target.Units.
 	Kin
 
-	// Spread keeps it apart from the units that have the same Group, which is empty if it has no Spread.
+	// Spread keeps the unit apart from those that have the same Group, which is empty if it has no Spread.
+	// Hidden: it only saves a call of the application's Needs. A workload uses its pods' topologySpreadConstraints, or Unit.Object.
 	Spread []Spread
 
-	// Tried means that a caller only asks where it would go, so it may be on a target already. The scheduler sets it.
-	Tried bool
-
+	// Data is what Target.Absent adds up.
+	// Hidden: it describes the lasting data of agents. An application's plugin reads Unit.Object.
 	Data Data
 }
 
@@ -84,30 +58,13 @@ type Spread struct {
 	Max   int
 }
 
-// Target is attached to a scheduler.Target. The zero value is that of a node.
+// Target is the hidden part of scheduler.Target. The scheduler maintains it, and it is read-only for plugins.
 type Target struct {
-	// Devices has the IDs that it offers, by resource.
-	Devices map[string][]string
-
-	// Absent has the units that are not bound, and whose data is on the target. The scheduler sets it. It is read-only.
+	// Absent has the units that are not bound, and whose data is on the target.
+	// Hidden: it is an index for one score. An application's plugin is scheduler.Informed, and indexes the units in its informer.
 	Absent Demand
 
-	// Census counts the units that are on the target. The scheduler sets it. It is read-only.
+	// Census counts the units that are on the target.
+	// Hidden: it is an index. An application's plugin counts Target.Units, and its scheduler.Grouping caches the result.
 	Census Census
-}
-
-// Reader is attached to a scheduler.Workload. Its functions replace Workload.Pod and Workload.Node. An error affects only that object.
-type Reader struct {
-	Unit   func(kind.Instance) (*corev1.Pod, Unit, error)
-	Target func(kind.Instance) (*corev1.Node, Target, error)
-}
-
-// Budgets is attached to a plugins.Preemption, and replaces its PodDisruptionBudgets. It returns how many evictions each budget allows.
-type Budgets func() map[types.UID]int32
-
-// TieBreaker is a scheduler.Score that also chooses among the targets with the highest total, even if its weight is 0. Their tie scores
-// are compared in the order of the plugins, and the first that is higher wins. Its Grouping.Target must tell apart the targets that differ
-// in those. C and T are pointers to scheduler.Cycle and Target.
-type TieBreaker[C, T any] interface {
-	AppendTieScores(scores []int64, c C, t T) []int64
 }
