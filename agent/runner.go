@@ -67,7 +67,10 @@ type Runner[U kind.Instance] struct {
 }
 
 type privateRunner = private.Fields[struct {
-	Backend agentapi.Backend // set by container.Runner
+	// Backend is set by container.Runner.
+	// Hidden: it is the agent's internal protocol for adopting runs and entering their networks. An application's own sandbox or VM gets
+	// all of that as a runtime.Runtime, through container.Host.Open.
+	Backend agentapi.Backend
 }]
 
 // AnyRunner is a [Runner] of any kind.

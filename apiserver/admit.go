@@ -159,7 +159,7 @@ func replaced(by kind.Instance) error {
 
 // admitCall asks the plugins about a request to a kind.Handler of an object, and returns their warnings.
 func (c *call) admitCall(ctx context.Context, called kind.Instance) ([]string, error) {
-	if slices.Contains(private.Of(c.server).Unadmitted, c.req.Subresource) {
+	if slices.Contains(private.Of(&c.server.cfg).Unadmitted, c.req.Subresource) {
 		return nil, nil
 	}
 	method, query := http.MethodGet, make(map[string]any, len(c.req.Call.Query))

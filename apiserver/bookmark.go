@@ -13,7 +13,7 @@ const bookmarkEvery = 55 * time.Second
 const informerTimeout = 10 * 60
 
 func (c *call) bookmarkInterval() time.Duration {
-	stretch, timeout := private.Of(c.server).StretchBookmarks, c.req.List.TimeoutSeconds
+	stretch, timeout := private.Of(&c.server.cfg).StretchBookmarks, c.req.List.TimeoutSeconds
 	if stretch == nil || timeout == nil || *timeout <= informerTimeout {
 		return bookmarkEvery
 	}

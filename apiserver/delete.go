@@ -101,7 +101,7 @@ func (c *call) deleteInTurn(ctx context.Context, turn *deleteTurn) (*client.Resp
 			_, err = c.commit(ctx, old.key, old, c.transaction(old.key, old, cmp.Or(old.stored, old).obj))
 		}
 		if err == nil {
-			if report := private.Of(c.server).OnDelete; report != nil && !c.req.DryRun && old.obj.GetDeletionTimestamp() == nil {
+			if report := private.Of(&c.server.cfg).OnDelete; report != nil && !c.req.DryRun && old.obj.GetDeletionTimestamp() == nil {
 				report(ctx, c.user, c.kind, old.obj)
 			}
 			return resp, nil
@@ -112,9 +112,9 @@ func (c *call) deleteInTurn(ctx context.Context, turn *deleteTurn) (*client.Resp
 	}
 }
 
-// withDeletion returns the writes of privateServer.WithDeletion.
+// withDeletion returns the writes of privateConfig.WithDeletion.
 func (c *call) withDeletion(ctx context.Context, old kind.Instance) ([]store.Op, error) {
-	if with := private.Of(c.server).WithDeletion; with != nil && !c.req.DryRun {
+	if with := private.Of(&c.server.cfg).WithDeletion; with != nil && !c.req.DryRun {
 		return with(ctx, c.kind, c.req.Name, old)
 	}
 	return nil, nil

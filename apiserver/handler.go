@@ -28,7 +28,7 @@ import (
 
 // handle serves a request to a kind.Handler.
 func (s *Server) handle(ctx context.Context, user authn.User, req *client.Request) (_ *client.Response, err error) {
-	if intercept := private.Of(s).Intercept; intercept != nil {
+	if intercept := private.Of(&s.cfg).Intercept; intercept != nil {
 		switch handled, err := intercept(ctx, user, req); {
 		case err != nil:
 			return nil, err
@@ -132,7 +132,7 @@ func (c *call) subject(ctx context.Context, h kind.Handler) (e *entry, err error
 	if c.req.Call.Input == nil && h.ContentType != dialog.MediaType {
 		return c.current(ctx)
 	}
-	if _, fenced := client.FenceOf(ctx); !fenced && c.req.Subresource == duplex.DialSubresource && private.Of(c.server).CachedDials {
+	if _, fenced := client.FenceOf(ctx); !fenced && c.req.Subresource == duplex.DialSubresource && private.Of(&c.server.cfg).CachedDials {
 		if e, err := c.lastKnown(ctx); err == nil {
 			return e, nil
 		}

@@ -55,11 +55,16 @@ func (p *period) endAfter(delay time.Duration, cause error) (renew func()) {
 	}
 }
 
+// Quorum returns a context that is canceled when the store's member loses its quorum or falls behind it, or already has. The caches are
+// stale then, so use it to end what is served from them. The cause is a 503 status. Once the quorum is back, a new call returns a new
+// context. The context of a store without replication is never canceled. Call it once the server is ready.
+func (s *Server) Quorum() context.Context { return s.quorum.current() }
+
 // beginPeriods prepares for probeQuorum.
 func (s *Server) beginPeriods() {
 	s.quorum.begin()
 	s.stale.users.begin()
-	if private.Of(s).StaleLimits.Gateways != 0 {
+	if private.Of(&s.cfg).StaleLimits.Gateways != 0 {
 		s.stale.gateways.begin()
 	}
 }
@@ -80,7 +85,7 @@ func (s *Server) probeQuorum(ctx context.Context) {
 		case err != nil && !lost:
 			s.log.Warn("no quorum: ending watches and rejecting requests", zap.String("member", member), zap.Error(err))
 			s.quorum.end(noQuorum(member, ""))
-			renew = s.stale.expire(private.Of(s).StaleLimits, member)
+			renew = s.stale.expire(private.Of(&s.cfg).StaleLimits, member)
 		case err == nil && lost:
 			s.log.Info("quorum is back", zap.String("member", member))
 			renew()

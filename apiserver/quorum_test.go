@@ -86,6 +86,24 @@ func serveGet(t *testing.T, s *apiserver.Server, path string) *httptest.Response
 	return w
 }
 
+func TestQuorumEndsWithAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := startMembers(t)
+		s, _ := startOn(t, m.stores["c"])
+		before := s.Quorum()
+		require.NoError(t, before.Err())
+
+		m.setCut(func(from, to string, _ bool) bool { return from == "c" || to == "c" })
+		time.Sleep(10 * time.Second)
+		require.True(t, apierrors.IsServiceUnavailable(context.Cause(before)), "%v", context.Cause(before))
+		require.Error(t, s.Quorum().Err())
+
+		m.setCut(nil)
+		time.Sleep(30 * time.Second)
+		require.NoError(t, s.Quorum().Err())
+	})
+}
+
 func TestMemberWithoutQuorum(t *testing.T) {
 	for name, tc := range map[string]struct {
 		at  string

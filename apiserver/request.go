@@ -95,7 +95,7 @@ func (s *Server) doWith(ctx context.Context, user authn.User, req *client.Reques
 		ctx, span = s.startWrite(ctx, user, req)
 		defer func() { tracing.End(span, err) }()
 	}
-	relayed := private.Of(s).Relayed
+	relayed := private.Of(&s.cfg).Relayed
 	if s.cfg.Audit.InProcess(writes(req.Verb)) || (s.cfg.Audit != nil && relayed != nil && relayed(ctx)) {
 		var record *audit.Record
 		ctx, record = s.record(ctx, user, req)

@@ -13,7 +13,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/wellknown"
-	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // reserve is how far beyond the storage quota a write may go. Controllers act for tenants, so they stop before administrators do.
@@ -141,7 +140,7 @@ func (c *call) joins(obj kind.Instance) bool {
 }
 
 func (c *call) isMachine() bool {
-	return slices.ContainsFunc(private.Of(c.server).MachineKinds, c.cache.kind.Is)
+	return slices.ContainsFunc(c.server.cfg.MachineKinds, c.cache.kind.Is)
 }
 
 func (c *call) isEndpoints() bool {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +26,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
-	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 	"github.com/keelson-dev/keelson/internal/host/footprint"
 	"github.com/keelson-dev/keelson/internal/host/memlimit"
 	"github.com/keelson-dev/keelson/internal/kubernetes/structtags"
@@ -88,6 +88,10 @@ type Config struct {
 	// MaxObjectBytes limits an object in its stored form; 0 means 3 MiB, which is also the most.
 	MaxObjectBytes int
 
+	// MachineKinds are those of Kinds whose objects stand for machines, as Nodes do. When the storage quota is used up, nodes, agents
+	// and system:masters can still update them, and create them within a reserve, so that the cluster can finish its work. Nil means none.
+	MachineKinds []*kind.Kind
+
 	// DeletedStay is how long a pod that is deleted without a grace period is there with its deletionTimestamp before it goes. In kube-apiserver that is
 	// the time between two writes, and some controllers don't notice the deletion otherwise. 0 means that it goes at once, in one write.
 	DeletedStay time.Duration
@@ -130,17 +134,6 @@ type Config struct {
 
 	privateConfig
 }
-
-type privateConfig = private.Fields[struct {
-	// VerifyUnit serves kind.Handler.Audience. Nil means that there are no units.
-	VerifyUnit unitcall.Verifier
-
-	// IndexedLabel is indexed in each kind that has a kind.Strategy.IndexedField, with the same effect. Empty means none.
-	IndexedLabel string
-
-	// PublishesKinds means that the store's ClientURLs have a storageversion.URL, as those of the other members should.
-	PublishesKinds bool
-}]
 
 // Server serves kinds over a store. Make one with New, then Run it.
 type Server struct {
@@ -199,6 +192,11 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	if err := structtags.CheckApplied(kinds); err != nil {
 		return nil, fmt.Errorf("apiserver: Config.Kinds: %w", err)
 	}
+	for i, k := range cfg.MachineKinds {
+		if k == nil || !slices.ContainsFunc(cfg.Kinds, k.Is) {
+			return nil, fmt.Errorf("apiserver: Config.MachineKinds[%d]: must be among Config.Kinds", i)
+		}
+	}
 	if d := cfg.Definitions; d != nil {
 		if d.Kind == nil || d.Kinds == nil || d.Same == nil {
 			return nil, errors.New("apiserver: Config.Definitions: Kind, Kinds and Same are required")
@@ -218,7 +216,6 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	if cfg.FormBytes == 0 {
 		cfg.FormBytes = min(wire.DefaultFormBytes, s.memory/cacheShare)
 	}
-	private.Of(s).Quorum = s.quorum.current
 	private.Of(s).RoutesExpired = s.routesExpired
 	private.Of(s).CheckVersions = s.checkVersions
 	private.Of(s).CatchUp = func(ctx context.Context) (int64, error) { return s.feed.current(ctx) }

@@ -53,7 +53,7 @@ func (a *staleAccess) expire(limits staleLimits, member string) (renew func()) {
 
 // requestExpiry returns the context that is canceled when the sender of an HTTP request is no longer served without a quorum.
 func (s *Server) requestExpiry(r *http.Request, sender authn.User, resource schema.GroupResource, subresource string) context.Context {
-	routed := (subresource == "" || subresource == duplex.DialSubresource) && slices.Contains(private.Of(s).StaleLimits.Routed, resource)
+	routed := (subresource == "" || subresource == duplex.DialSubresource) && slices.Contains(private.Of(&s.cfg).StaleLimits.Routed, resource)
 	asGateway := sender.In(wellknown.GatewayGroup) || (routed && sender.In(authn.GroupMasters)) || s.inProcess(r)
 	if asGateway {
 		return s.stale.gateways.current()
@@ -69,7 +69,7 @@ func (s *Server) inProcess(r *http.Request) bool {
 // routesExpired returns a 503 status once the application's own servers must not accept users by this member's last state. They keep the
 // traffic to units flowing, so they have the limit of gateways if there are any units.
 func (s *Server) routesExpired() error {
-	if len(private.Of(s).StaleLimits.Routed) > 0 {
+	if len(private.Of(&s.cfg).StaleLimits.Routed) > 0 {
 		return s.stale.gateways.err()
 	}
 	return s.stale.users.err()

@@ -5,14 +5,11 @@ import (
 	"errors"
 	"net/http"
 	"sync/atomic"
-	"time"
 
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/host/heapsize"
@@ -39,57 +36,6 @@ type storageQuota struct {
 
 	others map[string]int64 // the sizes of keys that no cache has; owned by the feed
 }
-
-type privateServer = private.Fields[struct {
-	// QuotaSource names the source of the storage quota, such as "the member b", for the message of a 507. Nil or empty omits it.
-	QuotaSource atomic.Pointer[string]
-
-	// Quorum returns a context that is canceled when the quorum is lost, or already is. Its cause is a 503 status.
-	Quorum func() context.Context
-
-	// StaleLimits bound what is served without a quorum. Set them before Run.
-	StaleLimits staleLimits
-
-	// RoutesExpired returns a 503 status while the application's own servers must not authenticate users by this member's state.
-	RoutesExpired func() error
-
-	// CheckVersions returns an error if an object is stored in a version that this binary lacks. It reads only the caches.
-	CheckVersions func() error
-
-	// CatchUp waits until the caches have everything that the cluster has stored.
-	CatchUp func(context.Context) (revision int64, _ error)
-
-	// StartPassive is called in place of Run, by package controller/fake.
-	StartPassive func(exceptions) (passive, error)
-
-	// CachedDials gives the handlers of dials a cached object, even without a quorum. Set it before Run.
-	CachedDials bool
-
-	// MachineKinds have objects that join and report at a full storage quota, as Nodes do. Set them before Run.
-	MachineKinds []*kind.Kind
-
-	// Relayed reports whether a request in this process is made for a client on the network, and so is audited. It may be nil.
-	// Set it before Run.
-	Relayed func(ctx context.Context) bool
-
-	// StretchBookmarks returns the interval of the bookmarks in a user's long watches. It may be nil. Set it before Run.
-	StretchBookmarks func(user authn.User, usual time.Duration) time.Duration
-
-	// Intercept serves the Calls in this process that no kind has a handler for, and authorizes them itself. Their responses have no body.
-	// It may be nil. Set it before Run.
-	Intercept func(ctx context.Context, user authn.User, req *client.Request) (handled bool, _ error)
-
-	// Unadmitted are the subresources whose handlers admission does not see. Set them before Run.
-	Unadmitted []string
-
-	// OnDelete is called concurrently once a request has deleted an object, or begun its deletion. old is of the version k. It may be nil.
-	// Set it before Run.
-	OnDelete func(ctx context.Context, user authn.User, k *kind.Kind, old kind.Instance)
-
-	// WithDeletion returns the writes of other keys that belong into the transaction of a delete request, even if finalizers keep the
-	// object. old is nil if the object cannot be read. It may be nil. Set it before Run.
-	WithDeletion func(ctx context.Context, k *kind.Kind, name string, old kind.Instance) ([]store.Op, error)
-}]
 
 // SetStorageQuota limits StorageUsed from now on; 0, the default, means no limit. A write that would exceed it gets 507, unless it is one
 // of those that keep a cluster alive and let it delete objects. See docs/limits.md.

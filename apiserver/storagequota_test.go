@@ -42,6 +42,37 @@ func requireOverQuota(t *testing.T, err error) {
 	require.ErrorContains(t, err, "delete objects")
 }
 
+func TestMachineKindsReportAtAFullQuota(t *testing.T) {
+	for _, machines := range [][]*kind.Kind{nil, {kind.ConfigMap.Kind()}} {
+		s, _ := start(t, func(cfg *apiserver.Config) { cfg.MachineKinds = machines })
+		controller := client.For(s.Client(authn.System("kube-controller-manager")), kind.ConfigMap)
+		tenant := client.For(s.Client(authn.User{Name: "tenant"}), kind.ConfigMap)
+		_, err := controller.Create(t.Context(), sizedConfigMap("machine", 1))
+		require.NoError(t, err)
+		s.SetStorageQuota(1)
+
+		_, err = tenant.Update(t.Context(), sizedConfigMap("machine", 1000))
+		requireOverQuota(t, err)
+		_, err = controller.Update(t.Context(), sizedConfigMap("machine", 1000))
+		if machines == nil {
+			requireOverQuota(t, err)
+		} else {
+			require.NoError(t, err)
+		}
+	}
+}
+
+func TestMachineKindsMustBeServed(t *testing.T) {
+	st, err := store.Open(t.Context(), store.Config{})
+	require.NoError(t, err)
+	defer st.Close()
+
+	for _, machine := range []*kind.Kind{nil, kind.Lease.Kind()} {
+		_, err = apiserver.New(st, apiserver.Config{Kinds: []*kind.Kind{kind.ConfigMap.Kind()}, MachineKinds: []*kind.Kind{machine}})
+		require.ErrorContains(t, err, "Config.MachineKinds[0]: must be among Config.Kinds")
+	}
+}
+
 func TestStorageQuotaHasTiers(t *testing.T) {
 	const quota = 4 << 20
 	logged, logs := observer.New(zap.WarnLevel)

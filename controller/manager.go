@@ -91,9 +91,12 @@ type Manager struct {
 }
 
 type privateManager = private.Fields[struct {
-	Watched func() []*kind.Kind // the kinds of the informers that are required
+	// Watched returns the kinds of the informers that are required.
+	// Hidden: it lets the control plane reject an application's parts before it starts. Once a manager runs, Troubles reports such a kind.
+	Watched func() []*kind.Kind
 
 	// Troubled is called within seconds of the time when Troubles gains an entry. It must not block. Set it before Run, or leave it nil.
+	// Hidden: it only spares an idle control plane a timer. An application polls Troubles.
 	Troubled func()
 }]
 

@@ -122,6 +122,7 @@ type Config struct {
 
 type privateConfig = private.Fields[struct {
 	// Passive opens a store in memory without goroutines, which needs no Close. It never compacts, and its leases never expire.
+	// Hidden: it breaks the store's guarantees, and exists because the client of package controller/fake cannot be closed.
 	Passive bool
 }]
 

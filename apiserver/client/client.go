@@ -81,9 +81,11 @@ type Request struct {
 type privateRequest = private.Fields[struct {
 	// Original receives the object of a get as it was encoded. An update with the same Original keeps the fields that the Go type
 	// lacks, and reads the object first if the Original has another version or none. It may be nil.
+	// Hidden: Typed.Mutate and controller.Define set it, which is how an application keeps unknown fields.
 	Original *unknownfields.Original
 
 	// Token is the bearer token of a request with a Call, for an HTTPS client that has none of its own.
+	// Hidden: it lets the units of an agent share a connection. An application sets https.Config.Token.
 	Token string
 }]
 

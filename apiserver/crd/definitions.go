@@ -122,7 +122,9 @@ type Kinds struct {
 }
 
 type privateKinds = private.Fields[struct {
-	ShareSchemas bool // keep compiled schemas for later servers of the process; set it before the first call of Of
+	// ShareSchemas keeps compiled schemas for later servers of the process. Set it before the first call of Of.
+	// Hidden: it only speeds up the test kits, which start many servers.
+	ShareSchemas bool
 }]
 
 // New makes a maker of kinds.

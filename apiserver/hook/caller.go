@@ -85,7 +85,9 @@ type Caller struct {
 }
 
 type privateCaller = private.Fields[struct {
-	Time func() time.Time // as in tls.Config; set it before the first call
+	// Time is as in tls.Config. Set it before the first call.
+	// Hidden: only the test kits need it, whose virtual clock is not that of the certificates.
+	Time func() time.Time
 }]
 
 // identity is who a server must prove to be. Connections are shared by those who ask for the same.

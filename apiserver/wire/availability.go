@@ -16,12 +16,15 @@ import (
 type privateHandler = private.Fields[struct {
 	// Expiry limits what Config.Unavailable lets through: cached reads, dials, and streams that are already open. It returns a context that
 	// is canceled, with a status as its cause, once the sender must no longer be served. Nil sets no limit. Set it before the first request.
+	// Hidden: it carries the hidden StaleLimits of apiserver.Server, which is how an application gets a handler with such a limit.
 	Expiry func(r *http.Request, sender authn.User, resource schema.GroupResource, subresource string) context.Context
 
 	// VerifyUnit serves kind.Handler.Audience. Nil means that there are no units. Set it before the first request.
+	// Hidden: only the built-in agents get such tokens. An application verifies its own in Config.Authenticator.
 	VerifyUnit unitcall.Verifier
 
 	// IdentifiedByHost reports whether the application has chosen a request's user, whatever credentials it has. Nil means never.
+	// Hidden: it recognizes the requests of apiserver.Server.HandlerFor, which is how an application chooses a user.
 	IdentifiedByHost func(*http.Request) bool
 }]
 

@@ -93,7 +93,7 @@ func (s *server) start(ctx context.Context) error {
 	}
 	custom := crd.New(crd.Config{Own: own, Hooks: hook.New(hook.Config{Dial: noWebhook})})
 	private.Of(custom).ShareSchemas = true
-	s.api, err = apiserver.New(st, apiserver.Config{
+	cfg := apiserver.Config{
 		Kinds:             kinds,
 		Definitions:       &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: custom.Of, Same: custom.Same},
 		Authorizer:        authz.Masters(),
@@ -101,14 +101,14 @@ func (s *server) start(ctx context.Context) error {
 		EventTTL:          -1, // The store expires no leases.
 		EmptyValuesDiffer: true,
 		MaxObjectBytes:    gated.MaxObjectBytes,
-	})
-	if err != nil {
+	}
+	if !s.rules.strict {
+		private.Of(&cfg).OnDelete = s.finishNamespace
+	}
+	if s.api, err = apiserver.New(st, cfg); err != nil {
 		return err
 	}
 
-	if !s.rules.strict {
-		private.Of(s.api).OnDelete = s.finishNamespace
-	}
 	s.passive, err = private.Of(s.api).StartPassive(s.rules)
 	return err
 }

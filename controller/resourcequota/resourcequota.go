@@ -34,7 +34,10 @@ type Config struct {
 }
 
 type privateConfig = private.Fields[struct {
-	Units unitquota.Kinds // nil means that only pods request resources
+	// Units are the kinds other than pods that request resources. Nil means that only pods do.
+	// Hidden: admission must charge the same objects, through an internal type. An application declares its kinds as units, or limits the
+	// requests of its own workload with the scheduler's plugins.Quota.
+	Units unitquota.Kinds
 }]
 
 type reconciler struct {

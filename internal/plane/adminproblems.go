@@ -17,7 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
@@ -33,7 +32,7 @@ func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.
 		return nil, fmt.Errorf("%w: namespace is %q and name is %q: want a resource with them", clusterpki.ErrInvalid,
 			object.Namespace, object.Name)
 	}
-	if private.Of(c.Server).Quorum().Err() != nil { // it may have missed revocations, so reveal no more than any other response
+	if c.Server.Quorum().Err() != nil { // it may have missed revocations, so reveal no more than any other response
 		lost := problems.WithoutQuorum(problems.Facts{}, c.outages.since(), c.outages.hasLasted())
 		list := problems.Query{Object: object}.Select(lost, nil)
 		list.Incomplete = "this member has no quorum"

@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/plane/problems"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -54,7 +53,7 @@ func (c *Core) watchQuorum(ctx context.Context) error {
 
 // hasQuorum is also false for a member that hears the leader, but cannot catch up.
 func (c *Core) hasQuorum() bool {
-	return c.Store.HasLeader() && private.Of(c.Server).Quorum().Err() == nil
+	return c.Store.HasLeader() && c.Server.Quorum().Err() == nil
 }
 
 func (o *outages) observe(hasQuorum bool, now time.Time) {

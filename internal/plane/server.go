@@ -61,32 +61,17 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		c.cfg.APIServer(&cfg)
 	}
 	if len(c.cfg.Agents) > 0 {
-		private.Of(&cfg).VerifyUnit = c.agents.VerifyCaller
-		private.Of(&cfg).IndexedLabel = agent.SetLabel // a gateway lists and watches the units of each set by itself
+		c.configureForAgents(&cfg)
 	}
 	private.Of(&cfg).PublishesKinds = true
 	c.eventTTL = cfg.EventTTL
 	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
 		return err
 	}
-	c.limitStaleAccess()
 	c.enrollments = c.newEnrollments()
 	if len(c.cfg.Agents) > 0 {
 		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.storageUsage)
-		c.agents.SetQuorum(private.Of(c.Server).Quorum)
-		private.Of(c.Server).CachedDials = true
-		private.Of(c.Server).StretchBookmarks = c.agents.Stretch
-		private.Of(c.Server).OnDelete = c.agents.NewDeletionLog(c.log).Record
-		private.Of(c.Server).WithDeletion = c.agents.Enrollment.End
-		private.Of(c.Server).Unadmitted = []string{ // the protocol of agents, which must not depend on a webhook
-			agentapi.HeartbeatSubresource, agentapi.DataSubresource, agentapi.RunsSubresource, agentapi.SavedLogSubresource,
-			agentapi.TokensSubresource,
-		}
-		private.Of(c.Server).Relayed = func(ctx context.Context) bool { return agentapi.ClaimOf(ctx) != "" }
-		for _, pool := range c.cfg.Agents {
-			private.Of(c.Server).MachineKinds = append(private.Of(c.Server).MachineKinds, pool.Kind)
-		}
-		private.Of(c.Server).Intercept = c.interceptReport
+		c.agents.SetQuorum(c.Server.Quorum)
 		c.agents.AllowClaims(c.Server.Client)
 		c.agents.AllowTokens(c.AccountKeys, c.Credentials)
 	}
@@ -94,6 +79,28 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		return c.serveMembers()
 	}
 	return nil
+}
+
+// configureForAgents adds what agents and gateways need of the API server. The server calls none of these hooks before it runs.
+func (c *Core) configureForAgents(cfg *apiserver.Config) {
+	for _, pool := range c.cfg.Agents {
+		cfg.MachineKinds = append(cfg.MachineKinds, pool.Kind)
+	}
+	c.limitStaleAccess(cfg)
+
+	hidden := private.Of(cfg)
+	hidden.VerifyUnit = c.agents.VerifyCaller
+	hidden.IndexedLabel = agent.SetLabel // a gateway lists and watches the units of each set by itself
+	hidden.CachedDials = true
+	hidden.StretchBookmarks = c.agents.Stretch
+	hidden.OnDelete = c.agents.NewDeletionLog(c.log).Record
+	hidden.WithDeletion = c.agents.Enrollment.End
+	hidden.Unadmitted = []string{ // the protocol of agents, which must not depend on a webhook
+		agentapi.HeartbeatSubresource, agentapi.DataSubresource, agentapi.RunsSubresource, agentapi.SavedLogSubresource,
+		agentapi.TokensSubresource,
+	}
+	hidden.Relayed = func(ctx context.Context) bool { return agentapi.ClaimOf(ctx) != "" }
+	hidden.Intercept = c.interceptReport
 }
 
 // drainTime is how long requests in flight may take when the control plane stops.

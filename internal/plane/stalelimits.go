@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/agents"
@@ -12,10 +13,7 @@ import (
 
 // limitStaleAccess derives from Config.Agents how long the API server serves without a quorum. Users get the shortest time of any pool.
 // Gateways get the longest, since one pool's limit must not stop the traffic to another's units. Each pool limits its own dials.
-func (c *Core) limitStaleAccess() {
-	if len(c.cfg.Agents) == 0 {
-		return
-	}
+func (c *Core) limitStaleAccess(cfg *apiserver.Config) {
 	hasUnits := slices.ContainsFunc(c.cfg.Agents, func(a agents.Config) bool { return len(a.Runs) > 0 })
 	var users, gateways []time.Duration
 	for _, a := range c.cfg.Agents {
@@ -27,7 +25,7 @@ func (c *Core) limitStaleAccess() {
 			gateways = append(gateways, a.ServeWithoutQuorum)
 		}
 	}
-	limits := &private.Of(c.Server).StaleLimits
+	limits := &private.Of(cfg).StaleLimits
 	limits.Users = slices.Min(users)
 	if !slices.Contains(gateways, 0) {
 		limits.Gateways = slices.Max(gateways)

@@ -91,15 +91,19 @@ type Config struct {
 // privateConfig is for nodes and agents, whose clocks may be wrong and whose links may be metered. Any function may be nil.
 type privateConfig = private.Fields[struct {
 	// VerifyConnection is as in tls.Config. With Insecure, it replaces the verification of the server's certificate.
+	// Hidden: it tolerates a machine's wrong clock, which any node or agent gets by joining. For other TLS rules, use Config.Transport.
 	VerifyConnection func(tls.ConnectionState) error
 
 	// ObserveDate is called concurrently with the server's time, from the Date header of responses.
+	// Hidden: it supplies the time for VerifyConnection. A Config.Transport sees the same header.
 	ObserveDate func(time.Time)
 
 	// Pings replaces pingAfter and pingTimeout. It is called with each request, and a changed result causes new connections.
+	// Hidden: an agent sets it through agent.Config.PingInterval. A Config.Transport has its own pings.
 	Pings func() (after, timeout time.Duration)
 
 	// Kubeconfig is the file from which the Config has its credentials and CAs, if the client is to follow their changes.
+	// Hidden: it must be the file that the other fields came from. FromKubeconfig ensures that.
 	Kubeconfig string
 }]
 

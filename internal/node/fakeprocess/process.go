@@ -54,9 +54,13 @@ type Behavior struct {
 
 type privateBehavior = private.Fields[struct {
 	// Tick is written to the log every TickEvery while the process runs, followed by a space and a number that counts from 1.
-	Tick      string
+	// Hidden: only Keelson's own tests of log handling need it.
+	Tick string
+
+	// TickEvery is the interval of Tick, and hidden with it.
 	TickEvery time.Duration
 
 	// ExitStdout is written to the log just before the process exits, unless its code is 137.
+	// Hidden: as Tick is.
 	ExitStdout string
 }]
