@@ -53,7 +53,8 @@ func (a *staleAccess) expire(limits staleLimits, member string) (renew func()) {
 
 // requestExpiry returns the context that is canceled when the sender of an HTTP request is no longer served without a quorum.
 func (s *Server) requestExpiry(r *http.Request, sender authn.User, resource schema.GroupResource, subresource string) context.Context {
-	routed := (subresource == "" || subresource == duplex.DialSubresource) && slices.Contains(private.Of(&s.cfg).StaleLimits.Routed, resource)
+	readsOrDials := subresource == "" || subresource == duplex.DialSubresource
+	routed := readsOrDials && slices.Contains(private.Of(&s.cfg).StaleLimits.Routed, resource)
 	asGateway := sender.In(wellknown.GatewayGroup) || (routed && sender.In(authn.GroupMasters)) || s.inProcess(r)
 	if asGateway {
 		return s.stale.gateways.current()

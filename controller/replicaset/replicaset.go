@@ -89,7 +89,8 @@ func (r *reconciler[T]) Reconcile(ctx context.Context, key controller.Key) (cont
 		pods = r.pods.By(owner)
 	}
 	after, err := r.writeStatus(ctx, owner, rs, pods, reason, scaleErr)
-	return controller.Result{RequeueAfter: after, MinInterval: controller.IntervalFor(len(pods)), Message: podset.Unready(pods)}, errors.Join(scaleErr, err)
+	result := controller.Result{RequeueAfter: after, MinInterval: controller.IntervalFor(len(pods)), Message: podset.Unready(pods)}
+	return result, errors.Join(scaleErr, err)
 }
 
 // scale creates or deletes pods until as many are active as the set asks for. The reason is for the ReplicaFailure

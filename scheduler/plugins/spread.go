@@ -176,7 +176,8 @@ func counts(pod *corev1.Pod, node *corev1.Node, tsc *corev1.TopologySpreadConstr
 		return true
 	}
 	for i := range node.Spec.Taints {
-		if node.Spec.Taints[i].Effect != corev1.TaintEffectPreferNoSchedule && !podrules.Tolerated(pod.Spec.Tolerations, &node.Spec.Taints[i]) {
+		taint := &node.Spec.Taints[i]
+		if taint.Effect != corev1.TaintEffectPreferNoSchedule && !podrules.Tolerated(pod.Spec.Tolerations, taint) {
 			return false
 		}
 	}
