@@ -88,8 +88,8 @@ type Config struct {
 	// MaxObjectBytes limits an object in its stored form; 0 means 3 MiB, which is also the most.
 	MaxObjectBytes int
 
-	// MachineKinds are those of Kinds whose objects stand for machines, as Nodes do. When the storage quota is used up, nodes, agents
-	// and system:masters can still update them, and create them within a reserve, so that the cluster can finish its work. Nil means none.
+	// MachineKinds are the cluster-scoped Kinds that stand for machines, as Nodes do. When the storage quota is used up, nodes, agents
+	// and system:masters can still update their objects, and create them within a reserve, so that work can finish. Nil means none.
 	MachineKinds []*kind.Kind
 
 	// DeletedStay is how long a pod that is deleted without a grace period is there with its deletionTimestamp before it goes. In kube-apiserver that is

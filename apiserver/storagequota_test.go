@@ -43,21 +43,29 @@ func requireOverQuota(t *testing.T, err error) {
 }
 
 func TestMachineKindsReportAtAFullQuota(t *testing.T) {
-	for _, machines := range [][]*kind.Kind{nil, {kind.ConfigMap.Kind()}} {
-		s, _ := start(t, func(cfg *apiserver.Config) { cfg.MachineKinds = machines })
-		controller := client.For(s.Client(authn.System("kube-controller-manager")), kind.ConfigMap)
-		tenant := client.For(s.Client(authn.User{Name: "tenant"}), kind.ConfigMap)
-		_, err := controller.Create(t.Context(), sizedConfigMap("machine", 1))
+	type offer struct {
+		Devices string `json:"devices,omitempty"`
+	}
+	hosts := kind.Must(kind.Define[offer, struct{}]("example.com/v1", "Host")).ClusterScoped()
+	for _, machines := range [][]*kind.Kind{nil, {hosts.Kind()}} {
+		s, _ := start(t, serving(hosts.Kind()), func(cfg *apiserver.Config) { cfg.MachineKinds = machines })
+		report := func(user authn.User) error {
+			_, err := client.For(s.Client(user), hosts).Mutate(t.Context(), "", "a", func(h *kind.Object[offer, struct{}]) error {
+				h.Spec.Devices = strings.Repeat("x", 1000)
+				return nil
+			})
+			return err
+		}
+		controller := authn.System("kube-controller-manager")
+		_, err := client.For(s.Client(controller), hosts).Create(t.Context(), &kind.Object[offer, struct{}]{Name: "a"})
 		require.NoError(t, err)
 		s.SetStorageQuota(1)
 
-		_, err = tenant.Update(t.Context(), sizedConfigMap("machine", 1000))
-		requireOverQuota(t, err)
-		_, err = controller.Update(t.Context(), sizedConfigMap("machine", 1000))
+		requireOverQuota(t, report(authn.User{Name: "tenant"}))
 		if machines == nil {
-			requireOverQuota(t, err)
+			requireOverQuota(t, report(controller))
 		} else {
-			require.NoError(t, err)
+			require.NoError(t, report(controller))
 		}
 	}
 }
