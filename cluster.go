@@ -4,22 +4,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net/http"
 	"net/netip"
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/aggregation"
-	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/hook"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/usage"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/kubernetes/embeddednet"
@@ -27,7 +21,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/proxy/dns"
 	"github.com/keelson-dev/keelson/scheduler"
-	"github.com/keelson-dev/keelson/store"
 )
 
 // ErrAlreadyRun is returned by a second Run, of a Cluster or a Node.
@@ -36,8 +29,26 @@ var ErrAlreadyRun = controlplane.ErrAlreadyRun
 // ErrStopped is returned by requests to a cluster whose Run has ended. When Run ended by an error, it is wrapped beside this one.
 var ErrStopped = controlplane.ErrStopped
 
-// Cluster is a control plane and whatever else its Config names. Make it with New and run it with Run.
+// Cluster is a control plane with the nodes, proxy and DNS server that its Config names. Create it with New and run it with Run.
+//
+// Most of its methods are those of [controlplane.ControlPlane], such as Client, Ready, Kubeconfig, Members and Backup. In a cluster with
+// pods, they differ as follows.
+//
+//   - Kinds includes those of established CustomResourceDefinitions, once the cluster is ready.
+//   - Health also reports the nodes of Config.Nodes that cannot start, the DNS server and the proxy, while they are being retried.
+//   - Explain takes a pod, or another unit of Config.Scheduler.Workload.
+//   - CAHash is also the value for kubeadm's --discovery-token-ca-cert-hash.
+//   - No node can join with a token from AgentToken. MemberToken fails with the embedded network.
+//   - RotateAccountKey also replaces the key of service account tokens. Tokens that were signed with a kept key stay valid until they
+//     expire. Others are rejected within ten seconds, and their pods get new ones after 80% of the tokens' lifetime. With
+//     Config.ServiceAccounts.Keys it replaces only the key of units, and fails if there are no Config.Agents.
+//   - After Migrate, a CRD no longer lists the earlier versions in status.storedVersions. A StorageVersionMigration object does the same
+//     from kubectl. When it succeeds, the other control planes re-encrypt their files too; store.Store.FormerKeys reports the keys that
+//     each still needs.
 type Cluster struct {
+	// ControlPlane is this cluster, for functions that take a control plane. Its Run is the cluster's Run.
+	*controlplane.ControlPlane
+
 	cfg  Config
 	core any // see coreOf
 	log  *zap.Logger
@@ -57,10 +68,16 @@ type Cluster struct {
 	privateCluster
 }
 
-// privateCluster has the settings of the test kits, which set them before Run.
+// privateCluster has the settings of package managertest, which sets them before Run. They are not in Config, because each would harm a
+// cluster outside a test.
 type privateCluster = private.Fields[struct {
-	ShareSchemas bool             // keep the compiled schemas of CRDs for later clusters of the process
-	WebhookTime  func() time.Time // at which the certificates of webhooks must be valid; nil means now
+	// ShareSchemas keeps the compiled schemas of CRDs for later clusters of the process, which speeds up a suite with a cluster for each
+	// test. That cache is package-level state, and outlives the cluster.
+	ShareSchemas bool
+
+	// WebhookTime is the time at which the certificates of webhooks must be valid; nil means now. In virtual time, a test can outlast the
+	// week for which envtest's certificate is valid. Anywhere else, this would only make the cluster accept expired certificates.
+	WebhookTime func() time.Time
 }]
 
 // coreOf returns the implementation. No field or method names its type, because every importer would then compile the generic types in it.
@@ -75,7 +92,7 @@ func New(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{cfg: cfg, log: cfg.Logger, kubelets: kubeletListeners{listeners: make(map[string]*memnet.Listener)}}
-	if c.core, err = plane.New(coreConfig(&cfg), cfg.builtins()); err != nil {
+	if c.core, err = plane.New(plane.ConfigOf(cfg.controlPlane()), cfg.builtins()); err != nil {
 		return nil, err
 	}
 	if err := coreOf(c).SelectControllers(builtinControllers(c)); err != nil {
@@ -84,7 +101,12 @@ func New(cfg Config) (*Cluster, error) {
 	if err := errors.Join(coreOf(c).CheckControllers(), c.checkAPIs(), c.selectScheduler()); err != nil {
 		return nil, err
 	}
-	(*plane.Self)(cfg.Self).Attach(coreOf(c))
+
+	variant := plane.Variant{Run: c.Run, Rewrite: c.rewrite}
+	if cfg.ServiceAccounts.Keys != nil && len(cfg.Agents) == 0 {
+		variant.FixedKeys = errors.New("the keys come from Config.ServiceAccounts.Keys: change them there")
+	}
+	c.ControlPlane = (*controlplane.ControlPlane)(plane.NewHandle(coreOf(c), variant))
 	return c, nil
 }
 
@@ -142,44 +164,6 @@ func (c *Cluster) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// Kinds are the kinds that the cluster serves at present, for client.Apply. CustomResourceDefinitions add theirs when they are
-// established, and the cluster is ready.
-func (c *Cluster) Kinds() *kind.Set {
-	return coreOf(c).ServedKinds()
-}
-
-// Ready waits until the API server serves requests and the built-in objects, such as the system namespaces, have been
-// reconciled once. Objects that a quota, a policy, a webhook or a full disk holds up delay it by three seconds at most;
-// see Health. Ready returns ctx's error, or ErrStopped with the reason if Run has returned.
-func (c *Cluster) Ready(ctx context.Context) error {
-	return coreOf(c).Ready(ctx)
-}
-
-// Health reports what is wrong with a running cluster: a store without a leader or out of space, and the components that
-// are failing and being retried, which are nodes of Config.Nodes that cannot start, the DNS server, the proxy, and
-// built-in objects that cannot be written. It returns nil if there is nothing, and ErrStopped once Run has returned. It
-// does not wait, and says nothing about workloads. The same errors go to Config.Logger.
-func (c *Cluster) Health() error {
-	return coreOf(c).Health()
-}
-
-// Client is the administrator's client, in this process. Requests wait until the cluster is ready.
-func (c *Cluster) Client() client.Client { return coreOf(c).Client() }
-
-// Metrics returns a registry for the application's own metrics, as controlplane.ControlPlane.Metrics does.
-func (c *Cluster) Metrics() prometheus.Registerer { return coreOf(c).ApplicationMetrics }
-
-// ClientFor is a client that acts as a user.
-func (c *Cluster) ClientFor(user authn.User) client.Client {
-	return coreOf(c).ClientFor(user)
-}
-
-// Explain says what the scheduler thinks of a pod, or of another unit that Config.Scheduler.Workload is about; see
-// scheduler.Scheduler.Explain. It waits until the scheduler knows all nodes and pods.
-func (c *Cluster) Explain(ctx context.Context, unit kind.Instance) (*scheduler.Explanation, error) {
-	return coreOf(c).Explain(ctx, unit)
-}
-
 // Try asks what would become of pods and nodes, without writing anything; see scheduler.Trial. It waits until the scheduler knows all nodes and pods.
 func (c *Cluster) Try(ctx context.Context) (*scheduler.Trial, error) {
 	s, err := coreOf(c).Scheduler(ctx)
@@ -188,47 +172,6 @@ func (c *Cluster) Try(ctx context.Context) (*scheduler.Trial, error) {
 	}
 	return s.Try(), nil
 }
-
-// Targets returns the nodes and agents that units can be placed on, with what each offers and what its units request. Do not modify
-// them. It fails on a member that does not run the scheduler.
-func (c *Cluster) Targets(ctx context.Context) ([]*scheduler.Target, error) {
-	return coreOf(c).Targets(ctx)
-}
-
-// ExplainObject says why a Deployment, a Job, a Service or any other object is as it is: what each controller that looks after it did last, why it
-// ran, what it waits for or how it fails, and the same of what the object owns; see controller.Manager.Explain. Only the object's kind, namespace
-// and name count.
-//
-//	why, err := cluster.ExplainObject(ctx, deployment)
-//	fmt.Println(why)
-func (c *Cluster) ExplainObject(ctx context.Context, obj kind.Instance) (controller.Explanation, error) {
-	return coreOf(c).ExplainObject(ctx, obj)
-}
-
-// Store returns this control plane's store, for the application's locks and elections (package store/concurrency), and for adding
-// members with Config.Member. Keys below /registry/ and /keelson/ are the control plane's. It keeps 8 MB of history, and a member up to
-// 64 MB; see Config.Store. Store returns ctx's error, or ErrStopped if Run has returned. The store is closed when Run returns.
-func (c *Cluster) Store(ctx context.Context) (*store.Store, error) {
-	return coreOf(c).AwaitStore(ctx)
-}
-
-// URL is the HTTPS API's address, once the cluster is ready; empty when it does not listen.
-func (c *Cluster) URL() string {
-	return coreOf(c).URL()
-}
-
-// ServeHTTP serves the HTTPS API to who has an HTTP server of their own, with a certificate and a place of its choice. The cluster needs Listen or
-// Listener all the same, and users are known as there: Config.Authenticators knows those whose certificates come from another authority, if the
-// server asks for them. A request waits until the cluster is ready.
-func (c *Cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	coreOf(c).ServeHTTP(w, r)
-}
-
-// HandlerFor serves the API as user, without checking credentials and without Config.Listen. It is for callers in this
-// process, such as package restconfig, and for a server with its own login; see docs/embedding.md. A request waits until the cluster is ready.
-//
-// It denies writes and WebSockets that a browser sends from another origin, since the user's login may be a cookie.
-func (c *Cluster) HandlerFor(user authn.User) http.Handler { return coreOf(c).HandlerFor(user) }
 
 // DNSAddr waits until the DNS server listens and returns its address. If the server cannot listen, DNSAddr returns that
 // error while Run keeps retrying. It also returns ctx's error, or ErrStopped if Run has returned.

@@ -12,23 +12,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/keelson-dev/keelson/apiserver"
-	"github.com/keelson-dev/keelson/apiserver/admission"
-	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/serviceaccount"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/app"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/cloud"
 	"github.com/keelson-dev/keelson/controller/endpointslice"
 	"github.com/keelson-dev/keelson/controller/nodeipam"
@@ -36,14 +29,10 @@ import (
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
-	"github.com/keelson-dev/keelson/internal/plane"
-	"github.com/keelson-dev/keelson/internal/unit/agents"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/process"
-	"github.com/keelson-dev/keelson/scheduler"
-	"github.com/keelson-dev/keelson/store"
 )
 
 // Part names a part of a cluster that Config.Without leaves out.
@@ -58,72 +47,24 @@ const (
 
 // Config says what a cluster consists of. The zero value is a control plane in memory without a socket or a node.
 type Config struct {
-	// DataDir keeps the cluster's state; it is created with mode 0700. Empty means in memory; then nodes keep what they
-	// must in a temporary directory, and pods end with the cluster.
-	DataDir string
-
-	// Keys encrypt what the store writes to DataDir: objects, Secrets among them. Nil means a key of this directory's own, in its file
-	// keys: then who has the store's files without that file can't read them. To rotate, see store.KeyFile.
-	Keys store.Keyring
-
-	// Backups takes backups at regular intervals. The zero value means none.
-	Backups BackupSchedule
-
-	// Join makes this a further control plane of a running cluster, with a token from Cluster.MemberToken. The zero value means that it
-	// is the first, or has joined before. For nodes, see the function Join.
-	Join controlplane.JoinConfig
-
-	// Member is the alternative to Join for control planes whose addresses and certificates you manage yourself. Nil means none.
-	Member *MemberConfig
-
-	// Store adjusts the store's settings after the cluster has filled them in, such as HoldVersion, QuotaBytes, MinFreeBytes and
-	// RetainBytes. It must leave Dir, Keys and the membership alone, and Restore except in a single control plane without DataDir.
-	// Run calls it once. Nil changes nothing.
-	Store func(*store.Config)
-
-	// StorageQuota limits the memory that the cluster's data takes, in bytes; beyond it, writes get 507. 0 means about a quarter of the
-	// memory limit, or no limit if Store sets QuotaBytes. A negative value means no limit. The smallest value among the voters applies to
-	// the whole cluster. See docs/limits.md.
-	StorageQuota int64
-
-	// EventTTL is how long an event is kept after its last change, from a second to a year. Events that are older than an hour expire early
-	// if they take more than an eighth of the storage quota. Give all members the same value. 0 means an hour.
-	EventTTL time.Duration
-
-	// Listen is the host:port of the HTTPS API, port 0 for a free one, such as 0.0.0.0:6443 for machines that join. Empty means no socket: only
-	// Client reaches it. Leave it empty in a testing/synctest bubble: with a socket, virtual time does not advance.
-	Listen string
-
-	// Listener accepts the connections of the HTTPS API in the place of a socket, and Listen is empty then. With one in memory a cluster with its API
-	// runs in a testing/synctest bubble. The cluster closes it.
-	Listener net.Listener
+	// Config has the settings of the control plane, such as DataDir, Listen, Parts and Logger: see [controlplane.Config]. A literal sets
+	// them directly, as in keelson.Config{DataDir: dir}. In a cluster with pods, they differ as follows.
+	//
+	//   - Without DataDir, nodes keep their files in a temporary directory, and pods end with the cluster.
+	//   - Join is for control planes. For nodes, see the function [Join].
+	//   - A node that joins under a name in Hosts does not get a serving certificate automatically. Give each member the names of all.
+	//   - The built-in authorizers are the node authorizer and RBAC. Admission runs before webhooks and policies.
+	//   - Manifest may have CRDs and their custom resources.
+	//   - APIs selects from all built-in resources, such as "pods", "deployments.apps" or "batch". Nil means all, and an empty list only
+	//     those that are always served. New also reports what Nodes, Proxy and DNS lack. To leave the kubelet and the proxy out of the
+	//     binary too, use package controlplane.
+	//   - BuiltinControllers has more controllers, mostly named after their packages: "deployment", or {"*", "-cronjob"}.
+	//   - The scheduler runs without Scheduler.Workload too, for pods, and has the default plugins for them.
+	//   - Metrics also gets the metrics of the proxy.
+	controlplane.Config
 
 	// DialWebhook opens the connections to webhooks, of admission and of conversion. Nil means those of package net.
 	DialWebhook func(ctx context.Context, network, address string) (net.Conn, error)
-
-	// MaxRequests is how many requests the HTTPS API serves at once; more wait, fairly, or are told to come back (package
-	// apiserver/flow). 0 means 600.
-	MaxRequests int
-
-	// MaxConnections is how many connections the HTTPS API has at most. When all are taken, the next takes the place of an idle one.
-	// No user can have them all. 0 means half of the files that the process may open.
-	MaxConnections int
-
-	// Hosts are further names and addresses that the API's certificate is to be valid for. A node that joins under one of them is not given a
-	// certificate to serve with by itself: give each of several control planes the names of all.
-	Hosts []string
-
-	// CertificateLifetime is how long the certificates of control planes, nodes, agents and kubeconfigs last; at least 10 s.
-	// Generated CAs last ten times as long. All but kubeconfigs renew by themselves, but pods that read the CA only once must
-	// restart within two lifetimes. Give all members the same value. 0 means a year.
-	CertificateLifetime time.Duration
-
-	// Tokens are bearer tokens that the HTTPS API accepts, with the user that each stands for.
-	Tokens map[string]authn.User
-
-	// Authenticators know further users of the HTTPS API: by the tokens of an OpenID provider (package oidc), of a webhook, or however
-	// the application likes.
-	Authenticators []authn.Authenticator
 
 	// AllowAnonymous lets requests without credentials reach the HTTPS API as system:anonymous, of the group system:unauthenticated, whom the
 	// authorizers are asked about. False answers them 401, except for health, version and the ConfigMap kube-public/cluster-info.
@@ -132,57 +73,13 @@ type Config struct {
 	// ServiceAccounts says who makes the tokens of service accounts. Keys nil means that the store keeps them.
 	ServiceAccounts serviceaccount.Config
 
-	// Authorizers are asked before the built-in ones, which are what a node may do and RBAC: the first that allows or denies decides. See
-	// authz.Func for a function, authz.NewWebhook for a service, and authz.AllowAll to do without. They are not asked about system:masters.
-	Authorizers []authz.Authorizer
-
-	// WrapClient makes what carries a user's requests to the HTTPS API of what would: one with faults (controllertest.Faults), in a test. Nil changes
-	// nothing.
+	// WrapClient wraps the client that handles each user's HTTPS requests, so that a test can inject faults (controllertest.Faults).
+	// Nil changes nothing.
 	WrapClient func(user authn.User, c client.Client) client.Client
-
-	// Audit records who did what, as JSON lines in the form of kube-apiserver's audit log. Nil means that nothing is recorded.
-	Audit *audit.Config
-
-	// Parts are the application's kinds, units, agents, controllers and roles, as described at [controlplane.Config].
-	Parts app.Parts
-
-	// Kinds are the application's own, beside the built-in ones and those in Parts.
-	Kinds []*kind.Kind
-
-	// Manifest is the YAML of objects that are applied at each start, as described at [controlplane.Config]. It may have CRDs and
-	// their custom resources. Empty means none.
-	Manifest string
-
-	// APIs selects the built-in resources. Nil means all; an empty list means only namespaces, RBAC, events and leases, which are
-	// always served. An entry is a resource as kubectl api-resources -o name prints it ("pods", "deployments.apps"), an API
-	// group ("batch", or "core" for v1), or "*". A leading "-" removes it from what earlier entries selected. New reports what
-	// the selection lacks for its controllers, Nodes, Proxy and DNS.
-	//
-	// Stored objects of resources that are left out stay in DataDir, and reappear when those are selected again; until then
-	// their namespaces cannot be deleted. To leave the kubelet and the proxy out of the binary too, use package controlplane.
-	APIs []string
-
-	// BuiltinControllers selects the built-in controllers by name, mostly that of their package: "garbage", "deployment". Nil
-	// means "*", which is all whose own resources are served. A leading "-" removes one: {"*", "-cronjob"}. The error for an
-	// unknown name lists them all.
-	BuiltinControllers []string
-
-	// Agents lists custom kinds whose objects stand for agents on other machines, as Nodes stand for kubelets; see package agent.
-	// It requires Listen or Listener, and adds what joining needs to APIs.
-	Agents []controlplane.Agents
 
 	// APIServers are other API servers in this program, by the groups and versions that they serve beside this cluster's own. They get requests
 	// of the HTTPS API, with the user in the headers that authn.FrontProxy reads. Other programs join by APIService objects.
 	APIServers map[schema.GroupVersion]http.Handler
-
-	// Admission are the application's own admission functions, after the built-in ones and before what webhooks and policies say. They are asked
-	// about what the cluster itself writes too. One that has to read uses Cluster.Client, with the context that it was given.
-	Admission []admission.Plugin
-
-	// APIServer adjusts the API server's configuration after the cluster has filled it in, for settings that this Config has
-	// no field for: to drop or reorder admission plugins, replace the authorizers, add health checks, or change cache sizes and
-	// the TTL of Events. Run calls it once. Nil changes nothing.
-	APIServer func(*apiserver.Config)
 
 	// FrontProxy replaces the credentials with which the cluster identifies itself to the servers behind APIServices. Nil
 	// means a certificate from the cluster's own front proxy CA.
@@ -194,15 +91,6 @@ type Config struct {
 
 	// Without leaves parts out: keelson.Scheduler | keelson.Controllers. 0 means none.
 	Without Part
-
-	// Controllers are the application's own: each function registers one or more with the cluster's manager.
-	Controllers []func(*controller.Manager) error
-
-	// Stages are the application's own scheduler plugins, after the default ones.
-	Stages []scheduler.Plugin
-
-	// Scheduler adjusts the scheduler.
-	Scheduler scheduler.Config
 
 	// NodeLifecycle says when a node that went silent counts as lost, and when its pods are evicted.
 	NodeLifecycle nodelifecycle.Config
@@ -266,19 +154,6 @@ type Config struct {
 	// next Run to adopt; processes go on only if main begins with process.Main(). Without DataDir pods are stopped in any case: nobody could find
 	// them again.
 	StopPods bool
-
-	// Logger is where all parts report; nil means nowhere.
-	Logger *zap.Logger
-
-	// Metrics registers the metrics of the API server, store, controllers, scheduler and proxy while the cluster runs (docs/metrics.md).
-	// It may be nil: a cluster that listens serves them at /metrics in any case. Several clusters need a registerer each, or labels.
-	Metrics prometheus.Registerer
-
-	// TracerProvider gets OpenTelemetry spans for requests, admission, commits, reconciles and scheduling. Nil means none.
-	TracerProvider trace.TracerProvider
-
-	// Self is made to refer to this control plane by New. Nil means none.
-	Self *controlplane.Self
 }
 
 // FrontProxyConfig holds what kube-apiserver takes from its --proxy-client-* and --requestheader-* flags.
@@ -291,29 +166,8 @@ type FrontProxyConfig struct {
 	Authentication map[string]string
 }
 
-// MemberConfig says which of the control planes this one is. Its fields are those of store.Config; what is said there of
-// majorities, certificates, and of how members come and go holds here too.
-type MemberConfig struct {
-	// Name is this member's, which no other has or had. Required.
-	Name string
-
-	// Peers are all members, this one among them, with the addresses at which their stores reach each other.
-	Peers []store.Peer
-
-	// Join makes a member with an empty DataDir wait until the others have added it, with Cluster.Store.
-	Join bool
-
-	// TLS has this member's certificate, valid for Name, and the authorities of all members' certificates. Nil means
-	// no TLS between stores, which needs loopback addresses, or AllowPlaintext in Config.Store.
-	TLS *tls.Config
-
-	// Listener accepts the other members' stores, and Dial connects to them. Nil means TCP.
-	Listener net.Listener
-	Dial     func(ctx context.Context, addr string) (net.Conn, error)
-
-	// Disk stands for DataDir in tests.
-	Disk *store.MemoryDisk
-}
+// MemberConfig is the type of Config.Member.
+type MemberConfig = controlplane.MemberConfig
 
 // NodeConfig describes one node: an agent with its runtime, in this process.
 type NodeConfig struct {
@@ -368,22 +222,9 @@ type ProxyConfig struct {
 	HealthzAddress netip.AddrPort
 }
 
-// coreConfig returns the configuration of the shared implementation, which validates it. It is no method: see coreOf.
-func coreConfig(c *Config) plane.Config {
-	cfg := plane.Config{
-		DataDir: c.DataDir, Keys: c.Keys, Backups: plane.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
-		StorageQuota: c.StorageQuota, EventTTL: c.EventTTL,
-		Join: plane.JoinConfig(c.Join), Member: (*plane.MemberConfig)(c.Member),
-		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
-		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
-		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
-		Parts: c.Parts,
-		Kinds: c.Kinds, Manifest: c.Manifest, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
-		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
-	}
-	for _, a := range c.Agents {
-		cfg.Agents = append(cfg.Agents, agents.Config(a))
-	}
+// controlPlane returns the embedded Config, with the defaults and additions of a cluster with pods.
+func (c *Config) controlPlane() controlplane.Config {
+	cfg := c.Config
 	if c.NetworkPolicy {
 		cfg.Authorizers = append(slices.Clone(c.Authorizers), authz.Func(authorizeEnforcers))
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
-	"github.com/keelson-dev/keelson/internal/plane/clustertest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
@@ -83,8 +82,4 @@ func TestMachineAddresses(t *testing.T) {
 		require.Contains(t, names, ip.String(), "others may know the machine by any of its addresses")
 	}
 	require.NotContains(t, clusterpki.ServerHosts("127.0.0.1:6443", nil), hostnet.IP().String())
-}
-
-func TestEverySharedConfigFieldArrives(t *testing.T) {
-	clustertest.RequireFieldsArrive(t, coreConfig)
 }

@@ -1,43 +1,53 @@
-// Package keelson is the root of a library for building your own orchestrator on an embedded control plane that speaks the Kubernetes API.
-// In this one, a server queues shell scripts, and agents on any number of machines run them:
+// Package keelson embeds a Kubernetes cluster in a Go program: the API, its controllers, the scheduler, and nodes that run pods.
+// This program starts one in memory, without a socket and with nothing to install:
 //
-//	type JobSpec struct {
-//		Script string `json:"script"`
-//	}
+//	package main
 //
-//	type Job = kind.Object[JobSpec, agent.UnitStatus]
+//	import (
+//		"context"
+//		"fmt"
+//		"log"
 //
-//	var jobs = kind.Must(kind.Define[JobSpec, agent.UnitStatus]("example.com/v1", "Job"))
-//	var workers = kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Worker")).ClusterScoped()
-//
-//	func run(ctx context.Context, t *agent.Task[*Job]) error {
-//		return t.RunCommand(ctx, exec.Command("sh", "-c", t.Unit.Spec.Script))
-//	}
+//		"github.com/keelson-dev/keelson"
+//		"github.com/keelson-dev/keelson/apiserver/client"
+//		"github.com/keelson-dev/keelson/apiserver/kind"
+//	)
 //
 //	func main() {
-//		cli.Run(app.Agents(workers), app.Units(jobs).WithRun(run))
+//		cluster, err := keelson.New(keelson.Config{})
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		ctx := context.Background()
+//		go func() { log.Fatal(cluster.Run(ctx)) }()
+//
+//		// A request waits until the cluster is ready.
+//		namespaces, err := client.For(cluster.Client(), kind.Namespace).List(ctx)
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		for _, namespace := range namespaces.Items {
+//			fmt.Println(namespace.Name)
+//		}
 //	}
 //
-// It imports [github.com/keelson-dev/keelson/apiserver/kind] to define kinds, [github.com/keelson-dev/keelson/app] to declare them,
-// [github.com/keelson-dev/keelson/agent] to run them and [github.com/keelson-dev/keelson/cli] for its commands. The manual begins with
-// docs/getting-started.md. To test in virtual time, see [github.com/keelson-dev/keelson/controller/controllertest] and its subpackages.
-//
-// # A cluster with pods
-//
-// This package adds pods, nodes and Services to that control plane, and [github.com/keelson-dev/keelson/cli/clustercli] has its commands.
-//
-//	cluster, err := keelson.New(keelson.Config{})       // in memory, no socket, nothing to install
-//	go cluster.Run(ctx)
-//	pods := client.For(cluster.Client(), kind.Pod)      // a request waits until the cluster is ready
-//
 // The zero [Config] suits a unit test. Data on disk (DataDir), an HTTPS address (Listen), nodes (Nodes), a Service proxy (Proxy) and DNS
-// are a field each, and APIs, BuiltinControllers and Without leave parts out.
+// are a field each, and APIs, BuiltinControllers and Without leave parts out. [github.com/keelson-dev/keelson/cli/clustercli] has the
+// commands of such a cluster.
+//
+// # An orchestrator of your own kinds
+//
+// A [Cluster] is a [controlplane.ControlPlane] with pods, nodes and Services. An orchestrator that needs none of those does not import this
+// package. It uses [github.com/keelson-dev/keelson/apiserver/kind] to define kinds, [github.com/keelson-dev/keelson/app] to declare them,
+// [github.com/keelson-dev/keelson/agent] to run them and [github.com/keelson-dev/keelson/cli] for its commands. The manual begins with
+// one, in docs/getting-started.md. To test in virtual time, see [github.com/keelson-dev/keelson/controller/controllertest] and its
+// subpackages.
 //
 // # Lifetime
 //
 // New checks the configuration and starts nothing. [Cluster.Run] starts everything in order, and stops it in the reverse order when ctx is
 // canceled. It fails only if the API cannot be served or the application's own controllers fail. A broken node, DNS server or proxy, and
-// built-in objects that a quota, policy or webhook rejects, are retried in the background and reported by [Cluster.Health].
+// built-in objects that a quota, policy or webhook rejects, are retried in the background and reported by Cluster.Health.
 //
 // Pods keep running for the next Run to adopt, unless Config.StopPods is set. For process pods, main must begin with process.Main() of
 // runtime/process. A Cluster runs once; to restart it, create another with the same Config.
@@ -53,7 +63,7 @@
 // # Nodes on other machines
 //
 // [Join] makes a machine a node of a cluster that runs elsewhere and listens at an address that other machines reach, with the
-// answers of [Cluster.Servers], [Cluster.CAHash] and [Cluster.JoinToken]:
+// answers of Cluster.Servers, Cluster.CAHash and [Cluster.JoinToken]:
 //
 //	node, err := keelson.Join(ctx, keelson.JoinConfig{Servers: servers, CAHash: hash, Token: token, Node: keelson.NodeConfig{Name: "rack-2"}})
 //	err = node.Run(ctx)
@@ -63,12 +73,12 @@
 //
 // # Several control planes
 //
-// With [Config.Join] control planes on several machines share one replicated store: each is a member of it, serves the
+// With Config.Join control planes on several machines share one replicated store: each is a member of it, serves the
 // whole API, and sees at once what was written at another. A majority of them must be reachable for writes. One at a
 // time runs the controllers and the scheduler; when it ends or is cut off, another takes over. They use one certificate
 // authority, which the first of them gives and the store keeps, so that a kubeconfig works with every control plane.
 // A member that is killed or cut off leaves the endpoints of the Service default/kubernetes within about 20 seconds.
-// [Cluster.MemberToken] adds members, [Cluster.Members] lists them, and [Cluster.RemoveMember] removes them.
+// Cluster.MemberToken adds members, Cluster.Members lists them, and Cluster.RemoveMember removes them.
 //
 // # Service accounts
 //
@@ -80,7 +90,7 @@
 // to, and pods have no such volume, as in envtest. Pods that are processes get the files where the machine allows mounts; where it doesn't,
 // they start without.
 //
-// The keys that sign tokens are in the store; [Cluster.RotateAccountKey] changes them. Further users come with client certificates,
+// The keys that sign tokens are in the store; Cluster.RotateAccountKey changes them. Further users come with client certificates,
 // which kubectl certificate approve gives out, with Config.Tokens, or by Config.Authenticators.
 //
 // # The embedded network

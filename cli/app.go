@@ -85,12 +85,7 @@ func New(app App) Commands {
 
 		Kubeconfig: app.Kubeconfig, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
 		Builtins: builtin.Essential, Gateway: app.Gateway, GatewayInServer: app.GatewayInServer,
-		Config: command.Config{
-			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
-			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,
-			Authenticators: &cfg.Authenticators, Authorizers: &cfg.Authorizers, Audit: &cfg.Audit, EventTTL: &cfg.EventTTL,
-			Kinds: &cfg.Kinds, Agents: &cfg.Agents, Scheduler: &cfg.Scheduler, Logger: &cfg.Logger,
-		},
+		Config:   cfg,
 		NewPlane: func() (command.Plane, error) { return controlplane.New(*cfg) },
 	}
 	if app.Started != nil {

@@ -18,25 +18,25 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/app"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/plane"
-	"github.com/keelson-dev/keelson/internal/unit/agents"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
 
 // Config describes a control plane. The zero value is an in-memory control plane without a socket, which serves namespaces, RBAC, events
-// and leases.
+// and leases. keelson.Config embeds it, and describes what differs in a cluster with pods.
 type Config struct {
 	// DataDir holds the state; it is created with mode 0700. Empty means in memory.
 	DataDir string
 
-	// Keys encrypt the store's files. Nil means a key in the file DataDir/keys. To rotate, see store.KeyFile.
+	// Keys encrypt the store's files, which hold all objects, including Secrets. Nil means a key in the file DataDir/keys, without which
+	// those files cannot be read. To rotate, see store.KeyFile.
 	Keys store.Keyring
 
 	// Backups takes backups at regular intervals. The zero value means none.
 	Backups BackupSchedule
 
-	// Join makes this an additional control plane of a running cluster. The zero value means that it is the first, or has joined before.
+	// Join makes this an additional control plane of a running cluster, with a token from ControlPlane.MemberToken. The zero value means
+	// that it is the first, or has joined before.
 	Join JoinConfig
 
 	// Member is the alternative to Join for control planes whose addresses and certificates you manage yourself. Nil means none.
@@ -56,18 +56,26 @@ type Config struct {
 	// if they take more than an eighth of the storage quota. Give all members the same value. 0 means an hour.
 	EventTTL time.Duration
 
-	// APIServer adjusts the API server's settings in the same way, such as HistoryBytes and FormBytes.
+	// APIServer adjusts the API server's settings after the control plane has filled them in: to drop or reorder admission plugins,
+	// replace the authorizers, add health checks, or change cache sizes such as HistoryBytes and FormBytes. Run calls it once. Nil changes
+	// nothing.
 	APIServer func(*apiserver.Config)
 
-	// Listen is the host:port of the HTTPS API, with port 0 for a free one. Empty means no socket.
+	// Listen is the host:port of the HTTPS API, such as 0.0.0.0:6443 for machines that join, or with port 0 for a free one. Empty means no
+	// socket. Leave it empty in a testing/synctest bubble: with a socket, virtual time does not advance.
 	Listen string
 
-	// Listener accepts the connections of the HTTPS API instead of a socket at Listen. The control plane closes it.
+	// Listener accepts the connections of the HTTPS API instead of a socket at Listen, which must be empty. With one in memory, the API
+	// runs in a testing/synctest bubble. The control plane closes it.
 	Listener net.Listener
 
-	// MaxRequests is how many HTTPS requests are served at once; 0 means 600. MaxConnections limits connections; 0 means half of the
-	// process's limit on open files.
-	MaxRequests, MaxConnections int
+	// MaxRequests is how many HTTPS requests are served at once. Others wait in fair queues, or are told to retry: see package
+	// apiserver/flow. 0 means 600.
+	MaxRequests int
+
+	// MaxConnections limits the connections of the HTTPS API. At the limit, a new one replaces an idle one. No user can have them all.
+	// 0 means half of the process's limit on open files.
+	MaxConnections int
 
 	// Hosts are additional names and addresses for the serving certificate.
 	Hosts []string
@@ -80,14 +88,15 @@ type Config struct {
 	// Tokens are bearer tokens that the HTTPS API accepts, with their users.
 	Tokens map[string]authn.User
 
-	// Authenticators identify additional users of the HTTPS API.
+	// Authenticators identify additional users of the HTTPS API, such as by the tokens of an OpenID provider (package oidc) or of a
+	// webhook.
 	Authenticators []authn.Authenticator
 
 	// Authorizers are asked before the built-in ones; the first that allows or denies decides. They are not asked about
-	// system:masters.
+	// system:masters. See authz.Func for a function, authz.NewWebhook for a service, and authz.AllowAll to turn authorization off.
 	Authorizers []authz.Authorizer
 
-	// Audit configures the audit log. Nil means none.
+	// Audit configures the audit log, which has JSON lines in the format of kube-apiserver's. Nil means none.
 	Audit *audit.Config
 
 	// Parts are the application's kinds, units, agents, controllers and roles. New adds them to Kinds, Agents, Controllers, Admission and
@@ -112,17 +121,25 @@ type Config struct {
 	// control plane. Any other rejected object is logged, reported by Health and retried, and a restart waits for it three seconds at most.
 	Manifest string
 
-	// APIs adds built-in resources to those that are always served, in the form of keelson.Config.APIs. This package offers
-	// configmaps, secrets, certificatesigningrequests.certificates.k8s.io, endpoints, endpointslices.discovery.k8s.io and resourcequotas,
-	// and serves none of them by default. Agents implies the first three, or the first five if Member or DataDir is set too.
+	// APIs adds built-in resources to namespaces, RBAC, events and leases, which are always served. An entry is a resource as kubectl
+	// api-resources -o name prints it ("secrets", "endpointslices.discovery.k8s.io"), an API group ("discovery.k8s.io", or "core" for
+	// v1), or "*". A leading "-" removes it from what earlier entries selected. New reports what the selection lacks for its controllers.
+	//
+	// This package offers configmaps, secrets, certificatesigningrequests.certificates.k8s.io, endpoints, endpointslices.discovery.k8s.io
+	// and resourcequotas, and serves none of them by default. Agents implies the first three, or the first five if Member or DataDir is
+	// set too.
+	//
+	// Stored objects of resources that are left out stay in DataDir, and reappear when those are selected again. Until then, their
+	// namespaces cannot be deleted.
 	APIs []string
 
-	// BuiltinControllers selects controllers by name, in the form of keelson.Config.BuiltinControllers. Nil means all whose
-	// kinds are served: garbage, namespace, clusterroleaggregation, bootstraptoken, certificate and resourcequota.
+	// BuiltinControllers selects the built-in controllers by name. Nil means "*", which is all whose own resources are served. A leading
+	// "-" removes one: {"*", "-garbage"}. The error for an unknown name lists them all. This package has garbage, namespace,
+	// clusterroleaggregation, bootstraptoken, certificate and resourcequota.
 	BuiltinControllers []string
 
-	// Admission are the application's admission plugins. They also see the control plane's own writes. A plugin that reads objects should
-	// use ControlPlane.Client with the context that it was given.
+	// Admission are the application's admission plugins, which run after the built-in ones. They also see the control plane's own writes.
+	// A plugin that reads objects should use ControlPlane.Client with the context that it was given.
 	Admission []admission.Plugin
 
 	// Controllers are the application's own: each function registers one or more with the manager.
@@ -135,15 +152,15 @@ type Config struct {
 	// Stages are the application's scheduler plugins, which run after the default ones.
 	Stages []scheduler.Plugin
 
-	// Agents lists the kinds whose objects stand for agents. It requires Listen or Listener.
+	// Agents lists the kinds whose objects stand for agents on other machines; see package agent. It requires Listen or Listener.
 	Agents []Agents
 
 	// Logger receives the logs of all components. Nil discards them, except that the standard logger prints a lasting failure or a hang of
 	// a controller once.
 	Logger *zap.Logger
 
-	// Metrics registers the metrics of the API server, store, controllers and scheduler while Run runs. It may be nil: a
-	// control plane that listens serves them at /metrics in any case.
+	// Metrics registers the metrics of the API server, store, controllers and scheduler while Run runs; see docs/metrics.md. It may be
+	// nil: a control plane that listens serves them at /metrics in any case. Several control planes need a registerer each, or labels.
 	Metrics prometheus.Registerer
 
 	// TracerProvider gets OpenTelemetry spans for requests, admission, commits, reconciles and scheduling. Nil means none.
@@ -212,23 +229,4 @@ type Agents struct {
 	// UnavailableSetsWarn makes the problem SetUnavailable a warning for the sets of Runs, unless a machine is its cause. Set it if tenants
 	// own the sets, so that their crashes do not make the command status exit with 1. By default, it is a failure. See docs/problems.md.
 	UnavailableSetsWarn bool
-}
-
-// coreConfig returns the configuration of the shared implementation, which validates it.
-func coreConfig(c *Config) plane.Config {
-	cfg := plane.Config{
-		DataDir: c.DataDir, Keys: c.Keys, Backups: plane.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
-		StorageQuota: c.StorageQuota, EventTTL: c.EventTTL,
-		Join: plane.JoinConfig(c.Join), Member: (*plane.MemberConfig)(c.Member),
-		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
-		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
-		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
-		Parts: c.Parts,
-		Kinds: c.Kinds, Manifest: c.Manifest, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
-		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
-	}
-	for _, a := range c.Agents {
-		cfg.Agents = append(cfg.Agents, agents.Config(a))
-	}
-	return cfg
 }

@@ -26,11 +26,8 @@ var ErrAlreadyRun = plane.ErrAlreadyRun
 // ErrStopped is returned by requests to a control plane whose Run has returned. It also wraps Run's error, if there was one.
 var ErrStopped = plane.ErrStopped
 
-// ControlPlane is a store, an API server and their controllers. Create it with New and run it with Run.
-type ControlPlane struct {
-	core   any  // see coreOf
-	quotas bool // it enforces ResourceQuotas
-}
+// ControlPlane is a store, an API server and their controllers. Create it with New and run it with Run. keelson.Cluster embeds one.
+type ControlPlane plane.Handle
 
 // New validates a configuration and creates a control plane. It starts nothing. The error names the invalid field.
 func New(cfg Config) (*ControlPlane, error) {
@@ -39,7 +36,7 @@ func New(cfg Config) (*ControlPlane, error) {
 	if !ownQuotas { // an application that brings the kind also brings its plugin and controller
 		offered = append(offered, builtin.ResourceQuota())
 	}
-	core, err := plane.New(coreConfig(&cfg), plane.Builtins{Kinds: offered, Partial: true})
+	core, err := plane.New(plane.ConfigOf(cfg), plane.Builtins{Kinds: offered, Partial: true})
 	if err != nil {
 		return nil, err
 	}
@@ -61,8 +58,10 @@ func New(cfg Config) (*ControlPlane, error) {
 	if err := errors.Join(core.CheckControllers(), err); err != nil {
 		return nil, err
 	}
-	(*plane.Self)(cfg.Self).Attach(core)
-	return &ControlPlane{core: core, quotas: !ownQuotas && core.Serves("resourcequotas")}, nil
+
+	quotas := !ownQuotas && core.Serves("resourcequotas")
+	variant := plane.Variant{Run: func(ctx context.Context) error { return run(ctx, core, quotas) }}
+	return (*ControlPlane)(plane.NewHandle(core, variant)), nil
 }
 
 func defaultPlugins() []scheduler.Plugin {
@@ -77,8 +76,10 @@ func defaultPlugins() []scheduler.Plugin {
 // It returns an error if a key or CA is missing, the API cannot listen, the store fails, this member is removed, or one of
 // Config.Controllers fails. It also does so instead of waiting for a reconcile that hangs: see controller.Trouble.
 // Nothing stored through the API makes it fail.
-func (c *ControlPlane) Run(ctx context.Context) (err error) {
-	core := coreOf(c)
+func (c *ControlPlane) Run(ctx context.Context) error { return coreOf(c).Run(ctx) }
+
+// run is Run for a control plane from New. With quotas, it enforces ResourceQuotas.
+func run(ctx context.Context, core *plane.Core, quotas bool) (err error) {
 	if ctx, err = core.Begin(ctx); err != nil {
 		return err
 	}
@@ -92,7 +93,8 @@ func (c *ControlPlane) Run(ctx context.Context) (err error) {
 	if err := core.Listen(ctx); err != nil {
 		return err
 	}
-	if err := core.NewServer(core.ServerConfig(c.admissionPlugins)); err != nil {
+	chain := func(self client.Client) []admission.Plugin { return admissionPlugins(self, quotas) }
+	if err := core.NewServer(core.ServerConfig(chain)); err != nil {
 		return err
 	}
 	if err := core.ServeAPI(ctx, nil); err != nil {
@@ -112,9 +114,9 @@ func (c *ControlPlane) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-func (c *ControlPlane) admissionPlugins(self client.Client) []admission.Plugin {
+func admissionPlugins(self client.Client, quotas bool) []admission.Plugin {
 	chain := []admission.Plugin{admission.NamespaceLifecycle(self), builtin.Requester()}
-	if c.quotas {
+	if quotas {
 		chain = append(chain, admissionchain.ExemptVital(builtin.Quotas(self), plane.LeaderLease))
 	}
 	return chain
@@ -123,12 +125,15 @@ func (c *ControlPlane) admissionPlugins(self client.Client) []admission.Plugin {
 // Kinds returns the kinds that are served, for client.Apply.
 func (c *ControlPlane) Kinds() *kind.Set { return coreOf(c).ServedKinds() }
 
-// Ready waits until the API server serves requests and the system namespaces and default roles have been reconciled once. It
-// returns ctx's error, or ErrStopped with the reason if Run has returned.
+// Ready waits until the API server serves requests and the system namespaces and default roles have been reconciled once. Objects that a
+// quota, a policy, a webhook or a full disk holds up delay it by three seconds at most; see Health.
+//
+// It returns ctx's error, or ErrStopped with the reason if Run has returned.
 func (c *ControlPlane) Ready(ctx context.Context) error { return coreOf(c).Ready(ctx) }
 
 // Health reports what is wrong with a running control plane: a store without a leader or out of space, and built-in objects
-// that cannot be written. It returns nil if nothing is wrong, and ErrStopped once Run has returned. It does not wait.
+// that cannot be written. It returns nil if nothing is wrong, and ErrStopped once Run has returned. It does not wait, and reports
+// nothing about workloads. The same errors go to Config.Logger.
 func (c *ControlPlane) Health() error { return coreOf(c).Health() }
 
 // Client returns the administrator's client, in this process. Requests wait until the control plane is ready.
@@ -137,8 +142,9 @@ func (c *ControlPlane) Client() client.Client { return coreOf(c).Client() }
 // ClientFor returns a client that acts as a user.
 func (c *ControlPlane) ClientFor(user authn.User) client.Client { return coreOf(c).ClientFor(user) }
 
-// Store waits until the store is open and returns it, for membership changes and for the application's locks and elections.
-// Keys below /registry/ and /keelson/ are the control plane's. The store is closed when Run returns.
+// Store waits until the store is open and returns it, for membership changes and for the application's locks and elections (package
+// store/concurrency). Keys below /registry/ and /keelson/ are the control plane's. It keeps 8 MB of history, and a member up to 64 MB;
+// see Config.Store. Store returns ctx's error, or ErrStopped if Run has returned. The store is closed when Run returns.
 func (c *ControlPlane) Store(ctx context.Context) (*store.Store, error) {
 	return coreOf(c).AwaitStore(ctx)
 }
@@ -147,7 +153,8 @@ func (c *ControlPlane) Store(ctx context.Context) (*store.Store, error) {
 func (c *ControlPlane) URL() string { return coreOf(c).URL() }
 
 // ServeHTTP serves the HTTPS API from the application's own HTTP server. The control plane still needs Listen or Listener,
-// and authenticates users in the same way. A request waits until it is ready.
+// and authenticates users in the same way. If that server asks for the client certificates of another CA, Config.Authenticators can
+// identify their users. A request waits until the control plane is ready.
 func (c *ControlPlane) ServeHTTP(w http.ResponseWriter, r *http.Request) { coreOf(c).ServeHTTP(w, r) }
 
 // HandlerFor serves the API as user, without checking credentials and without Config.Listen. It is for callers in this
@@ -168,20 +175,30 @@ func (c *ControlPlane) Targets(ctx context.Context) ([]*scheduler.Target, error)
 	return coreOf(c).Targets(ctx)
 }
 
-// ExplainObject returns what each controller last did for an object, and what it waits for; see controller.Manager.Explain.
+// ExplainObject returns what each controller last did for an object, why it ran, and what it waits for or how it fails. It does the same
+// for the objects that it owns; see controller.Manager.Explain. Only the object's kind, namespace and name count.
 func (c *ControlPlane) ExplainObject(ctx context.Context, obj kind.Instance) (controller.Explanation, error) {
 	return coreOf(c).ExplainObject(ctx, obj)
 }
 
-// Migrate rewrites all objects of a kind in the current storage version, so that earlier versions can be dropped; see
-// [apiserver.Server.Migrate]. The next call resumes an interrupted migration. It also re-encrypts this control plane's files
-// if they need a key other than the current one.
+// Migrate rewrites all objects of a kind, given in any of its versions, in the current storage version. Once it returns nil, earlier
+// versions can be dropped: the application's next release need not define them.
 //
-// It first waits until every member has the same storage version, which lasts to the end of a rolling upgrade. So do not make your own
+//	_, err := cp.Migrate(ctx, squads.Kind())
+//
+// The next call resumes an interrupted migration, also after a restart or on another control plane. The report functions are called
+// repeatedly with the progress, which includes earlier calls. Objects that cannot be read are left in place and named in the error, after
+// all others have been written. A call with nothing to do is cheap enough to make at every start. See [apiserver.Server.Migrate] for the
+// effect on objects and concurrent writers.
+//
+// Migrate first waits until every member has the same storage version, which lasts to the end of a rolling upgrade. So do not make your own
 // readiness depend on it.
+//
+// It also re-encrypts this control plane's files, for all kinds, if they need a key other than the current one ([store.Store.Reencrypt]).
+// Other control planes have their own files and keys, so call it on each.
 func (c *ControlPlane) Migrate(ctx context.Context, k *kind.Kind, report ...func(apiserver.Migration)) (apiserver.Migration, error) {
-	return coreOf(c).Migrate(ctx, k, func() (apiserver.Migration, error) { return coreOf(c).Server.Migrate(ctx, k, report...) })
+	return coreOf(c).Migrate(ctx, k, report...)
 }
 
-// coreOf returns the implementation. No field or method names its type, because every importer would then compile the generic types in it.
-func coreOf(c *ControlPlane) *plane.Core { return c.core.(*plane.Core) }
+// coreOf returns the implementation. No field or method names its type: see plane.Handle.
+func coreOf(c *ControlPlane) *plane.Core { return plane.CoreOf((*plane.Handle)(c)) }

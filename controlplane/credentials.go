@@ -29,13 +29,13 @@ func (c *ControlPlane) KubeconfigValidFor(ctx context.Context, user authn.User, 
 	return coreOf(c).KubeconfigValidFor(ctx, user, valid)
 }
 
-// CAHash returns the hash of the cluster CA's public key, as "sha256:HEX", for agent.Config.CAHash.
+// CAHash returns the hash of the cluster CA's public key, as "sha256:HEX", for the CAHash with which an agent, a node or a member joins.
 // It is not a secret. CAHash waits until the control plane is ready.
 func (c *ControlPlane) CAHash(ctx context.Context) (string, error) { return coreOf(c).CAHash(ctx) }
 
-// Servers returns the URLs of the running control planes, for agent.Config.Servers. Those that listen on a loopback address are not
-// published, so agents do not discover them. If none is published, Servers returns this URL and those of such members. It waits
-// until the control plane is ready.
+// Servers returns the URLs of the running control planes, for the Servers with which an agent or a node joins. Those that listen on a
+// loopback address are not published, so agents and nodes do not discover them. If none is published, Servers returns this URL and those
+// of such members. It waits until the control plane is ready.
 func (c *ControlPlane) Servers(ctx context.Context) ([]string, error) { return coreOf(c).Servers(ctx) }
 
 // AgentToken creates a bootstrap token with which agents of a kind in Config.Agents can join for the given time; see package

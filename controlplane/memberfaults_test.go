@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/plane"
+	internalplane "github.com/keelson-dev/keelson/internal/plane"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -139,7 +139,7 @@ func TestSlowMemberLosesBothLeaderships(t *testing.T) {
 		}
 		f.startThree()
 		holder := func() string {
-			lease, err := client.For(f.planes["b"].Client(), kind.Lease).Get(ctx, "kube-system", plane.LeaderLease)
+			lease, err := client.For(f.planes["b"].Client(), kind.Lease).Get(ctx, "kube-system", internalplane.LeaderLease)
 			require.NoError(t, err)
 			return *lease.Spec.HolderIdentity
 		}

@@ -64,12 +64,7 @@ func (app App) program() *command.Program {
 
 		Kubeconfig: app.Kubeconfig, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
 		Builtins: builtin.Kinds, Gateway: app.Gateway, GatewayInServer: app.GatewayInServer,
-		Config: command.Config{
-			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
-			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,
-			Authenticators: &cfg.Authenticators, Authorizers: &cfg.Authorizers, Audit: &cfg.Audit, EventTTL: &cfg.EventTTL,
-			Kinds: &cfg.Kinds, Agents: &cfg.Agents, Scheduler: &cfg.Scheduler, Logger: &cfg.Logger,
-		},
+		Config:   &cfg.Config,
 		NewPlane: func() (command.Plane, error) { return keelson.New(*cfg) },
 	}
 	if app.Started != nil {

@@ -22,7 +22,7 @@ func TestAppHasEveryFieldOfCLI(t *testing.T) {
 		require.True(t, value.IsValid(), "App lacks %s", field.Name)
 		fill(value)
 		if field.Name == "Config" {
-			require.Same(t, &app.Config.DataDir, app.program().Config.DataDir)
+			require.Same(t, &app.Config.DataDir, &app.program().Config.DataDir)
 			continue
 		}
 		passed := reflect.ValueOf(app.program()).Elem().FieldByName(field.Name)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"reflect"
 	"slices"
 	"time"
 
@@ -30,7 +31,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Config has the fields that keelson.Config and controlplane.Config share, which document them.
+// Config has the fields of controlplane.Config, which documents them. That type cannot be named here, since its package imports this one.
 type Config struct {
 	DataDir                     string
 	Keys                        store.Keyring
@@ -63,6 +64,28 @@ type Config struct {
 	Logger                      *zap.Logger
 	Metrics                     prometheus.Registerer
 	TracerProvider              trace.TracerProvider
+	Self                        *Self
+}
+
+// ConfigOf converts a controlplane.Config, by the names of its fields. A conversion in Go cannot do that, because some fields have public
+// types with their own documentation and methods, such as Agents. It panics if a field is missing here, whatever its value.
+func ConfigOf(public any) Config {
+	var cfg Config
+	for field, from := range reflect.ValueOf(public).Fields() {
+		to := reflect.ValueOf(&cfg).Elem().FieldByName(field.Name)
+		if !to.IsValid() {
+			panic("plane.Config lacks the field " + field.Name)
+		}
+		if from.CanConvert(to.Type()) {
+			to.Set(from.Convert(to.Type()))
+			continue
+		}
+		// Go converts a slice of such a type only element by element.
+		for i := range from.Len() {
+			to.Set(reflect.Append(to, from.Index(i).Convert(to.Type().Elem())))
+		}
+	}
+	return cfg
 }
 
 // MemberConfig has the fields of controlplane.MemberConfig.

@@ -49,7 +49,7 @@ type Core struct {
 	Failures    *rungroup.Failures
 	Metrics     prometheus.Registerer // for all components but the API server; nil if nobody reads them
 
-	ApplicationMetrics *prometheus.Registry // served at /metrics; Self.Attach replaces it
+	ApplicationMetrics *prometheus.Registry // served at /metrics; Config.Self replaces it
 
 	// Set by the steps of a start, in this order.
 	Transient    *systemobjects.Needs // nil unless the cluster lasts for one run of a test
@@ -65,6 +65,7 @@ type Core struct {
 	Objects      *systemobjects.Reconciler
 
 	cfg         Config
+	variant     Variant
 	standalone  error
 	manifest    systemobjects.Manifest
 	kindsURL    string                    // publishes the application's kinds to the other members

@@ -15,15 +15,20 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Migrate checks k, waits until the control plane is ready, calls rewrite and re-encrypts this member's files.
-func (c *Core) Migrate(ctx context.Context, k *kind.Kind, rewrite func() (apiserver.Migration, error)) (apiserver.Migration, error) {
+// Migrate checks k, waits until the control plane is ready, rewrites the objects and re-encrypts this member's files.
+func (c *Core) Migrate(ctx context.Context, k *kind.Kind, report ...func(apiserver.Migration)) (apiserver.Migration, error) {
 	if k == nil {
 		return apiserver.Migration{}, errors.New("keelson: Migrate: the kind is nil")
 	}
 	if err := c.Ready(ctx); err != nil {
 		return apiserver.Migration{}, err
 	}
-	m, err := rewrite()
+
+	rewrite := c.variant.Rewrite
+	if rewrite == nil {
+		rewrite = c.Server.Migrate
+	}
+	m, err := rewrite(ctx, k, report...)
 	if ctx.Err() == nil {
 		err = errors.Join(err, c.reencrypt(ctx))
 	}

@@ -148,6 +148,9 @@ func (c *Core) Revoke(ctx context.Context, user string, force bool) error {
 }
 
 func (c *Core) RotateAccountKey(ctx context.Context, keep int) error {
+	if err := c.variant.FixedKeys; err != nil {
+		return fmt.Errorf("keelson: RotateAccountKey: %w", err)
+	}
 	if err := c.Ready(ctx); err != nil {
 		return err
 	}

@@ -20,12 +20,12 @@ type Self struct {
 	core atomic.Value // a *Core; naming that type would make importers of controlplane compile the generic types in it
 
 	mu       sync.Mutex
-	attached chan struct{}        // closed by the next Attach; nil while no caller waits
+	attached chan struct{}        // closed by the next attach; nil while no caller waits
 	metrics  *prometheus.Registry // nil until its first use
 }
 
-// Attach makes s refer to a control plane. s may be nil.
-func (s *Self) Attach(c *Core) {
+// attach makes s refer to a control plane. s may be nil.
+func (s *Self) attach(c *Core) {
 	if s == nil {
 		return
 	}

@@ -68,13 +68,13 @@ type fromDashboard struct{}
 func (s *server) addDashboardUser() string {
 	cfg, token := s.Config, rand.Text()
 	tokens := authn.Tokens(map[string]authn.User{token: {Name: dashboardUser}})
-	*cfg.Authenticators = append(*cfg.Authenticators, authn.Func(func(r *http.Request) (authn.User, bool, error) {
+	cfg.Authenticators = append(cfg.Authenticators, authn.Func(func(r *http.Request) (authn.User, bool, error) {
 		if r.Context().Value(fromDashboard{}) == nil {
 			return authn.User{}, false, nil
 		}
 		return tokens.Authenticate(r)
 	}))
-	*cfg.Authorizers = append(*cfg.Authorizers, dashboardAuthorizer{})
+	cfg.Authorizers = append(cfg.Authorizers, dashboardAuthorizer{})
 	return token
 }
 
@@ -108,8 +108,8 @@ func (s *server) serveDashboard(plane Plane, token string) (stop func(), err err
 		return nil, err
 	}
 	const pattern = "keelson-dashboard-token-"
-	file, err := os.CreateTemp("", pattern)                // not printed, since the output may go to a log
-	if dir := *s.Config.DataDir; err != nil && dir != "" { // a container may have no other place to write
+	file, err := os.CreateTemp("", pattern)               // not printed, since the output may go to a log
+	if dir := s.Config.DataDir; err != nil && dir != "" { // a container may have no other place to write
 		if err = files.MkdirAll(dir, 0o700); err == nil {
 			file, err = os.CreateTemp(dir, pattern)
 		}
@@ -127,7 +127,7 @@ func (s *server) serveDashboard(plane Plane, token string) (stop func(), err err
 			return context.WithValue(context.Background(), fromDashboard{}, true)
 		},
 	}
-	log := *s.Config.Logger
+	log := s.Config.Logger
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {

@@ -19,7 +19,7 @@ import (
 
 // declaredKinds returns the declarations of all Agents.Runs.
 func (p *Program) declaredKinds() (all []agent.Units[kind.Instance]) {
-	for _, a := range *p.Config.Agents {
+	for _, a := range p.allAgents() {
 		for _, units := range a.Runs {
 			if units != nil && units.Untyped().Kind.Kind() != nil {
 				all = append(all, units.Untyped())
@@ -210,7 +210,7 @@ func retryIfStale(change func() error) error {
 
 // machineIsGone reports whether the control plane drops an order to remove a directory, because no agent would receive it.
 func (r *remote) machineIsGone(ctx context.Context, d dataDirectory) (bool, error) {
-	for _, pool := range *r.Config.Agents {
+	for _, pool := range r.allAgents() {
 		if d.isIn(pool) {
 			return r.dataPool(pool).MachineIsGone(ctx, d.Agent, d.machine)
 		}

@@ -28,7 +28,7 @@ KIND/NAME is an ordered or perAgent set. Each of its units that has no data then
 	agentName := cmd.Flags().String("agent", "", "the `name` of a machine to which you have copied the directory")
 	return p.quick(withNamespace(withConfirmation(cmd)), func(ctx context.Context, r *remote, ids []string) error {
 		var pools []datacopy.Pool
-		for _, pool := range *p.Config.Agents {
+		for _, pool := range p.allAgents() {
 			pools = append(pools, r.dataPool(pool))
 		}
 		if strings.Contains(ids[0], "/") && len(p.setKinds()) > 0 {

@@ -142,7 +142,7 @@ No unit changes until you run "data adopt" with the ID that this prints.`,
 
 // poolRunning returns the agents that have the units of a resource in their Runs.
 func (p *Program) poolRunning(resource string) (controlplane.Agents, error) {
-	for _, pool := range *p.Config.Agents {
+	for _, pool := range p.allAgents() {
 		if slices.ContainsFunc(pool.Runs, func(u agent.AnyUnits) bool { return u.Untyped().Kind.Kind().String() == resource }) {
 			return pool, nil
 		}

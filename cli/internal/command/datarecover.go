@@ -28,7 +28,7 @@ The other copies are listed as Unowned, for "data adopt" or "data remove". Run t
 		if err != nil {
 			return err
 		}
-		pools := *p.Config.Agents
+		pools := p.allAgents()
 		pool := r.dataPool(pools[slices.IndexFunc(pools, func(a controlplane.Agents) bool { return a.Kind == k })])
 
 		plan, err := pool.PlanRecovery(ctx, name, func(problem string) { r.note("Warning: ignored: %s", problem) })

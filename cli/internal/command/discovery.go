@@ -46,7 +46,7 @@ func (r *remote) discover(ctx context.Context) (all resources, _ error) {
 // checkCluster rejects a cluster that the caller has not named and that serves none of the application's kinds. The default kubeconfig
 // may be that of another application, in which a name such as jobs means something else.
 func (r *remote) checkCluster(served resources) error {
-	own := slices.DeleteFunc(slices.Clone(*r.Config.Kinds), func(k *kind.Kind) bool { return k == nil })
+	own := slices.DeleteFunc(slices.Clone(r.ownKinds()), func(k *kind.Kind) bool { return k == nil })
 	isOwn := func(res apiResource) bool { return slices.ContainsFunc(own, res.Is) }
 	if len(own) == 0 || r.namesCluster() || slices.ContainsFunc(served, isOwn) {
 		return nil

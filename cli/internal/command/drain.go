@@ -52,7 +52,7 @@ The command fails if lasting data is left on the machine in the end, unless you 
 		if err != nil {
 			return err
 		}
-		pool := (*p.Config.Agents)[slices.IndexFunc(*p.Config.Agents, func(a controlplane.Agents) bool { return a.Kind == k })]
+		pool := p.allAgents()[slices.IndexFunc(p.allAgents(), func(a controlplane.Agents) bool { return a.Kind == k })]
 		if to != "" && !moveData {
 			return usagef("--to needs --move-data: only data moves to a machine that you name")
 		}

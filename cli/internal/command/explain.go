@@ -21,7 +21,7 @@ import (
 const mostTargets = 20
 
 func (p *Program) explainCommand() *cobra.Command {
-	kinds := slices.Concat(p.unitKinds("log"), *p.Config.Kinds)
+	kinds := slices.Concat(p.unitKinds("log"), p.ownKinds())
 	if p.Pods {
 		kinds = append(kinds, kind.Pod.Kind(), kind.Deployment.Kind(), kind.ReplicaSet.Kind(), kind.StatefulSet.Kind(), kind.DaemonSet.Kind(),
 			kind.Job.Kind(), kind.CronJob.Kind(), kind.Service.Kind(), kind.PersistentVolumeClaim.Kind(), kind.Node.Kind())

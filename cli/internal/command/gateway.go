@@ -233,7 +233,7 @@ func (s *server) withGateway(plane Plane) (run func(context.Context) error, _ er
 		return plane.Run, nil
 	}
 	cfg := *s.Gateway
-	cfg.Address, cfg.Logger, cfg.Metrics = s.gatewayAddress, cmp.Or(cfg.Logger, *s.Config.Logger), cmp.Or(cfg.Metrics, plane.Metrics())
+	cfg.Address, cfg.Logger, cfg.Metrics = s.gatewayAddress, cmp.Or(cfg.Logger, s.Config.Logger), cmp.Or(cfg.Metrics, plane.Metrics())
 	user := authn.User{Name: memberGatewayUser, Groups: []string{agentapi.GatewayGroup}}
 	server, err := gateway.NewServer(plane.ClientFor(user), s.Parts, announcingAddresses(cfg, s.notes()))
 	if err != nil {

@@ -38,7 +38,7 @@ func (p *Program) interpreterOf(k *kind.Kind) interpreter {
 			return interpretAgent
 		}
 	}
-	for _, own := range *p.Config.Kinds {
+	for _, own := range p.ownKinds() {
 		if own != nil && own.Is(k) && hasConditions(own) {
 			return interpretStalled
 		}

@@ -29,7 +29,7 @@ func (p *Program) ownKubeconfigs() []string {
 	if path := cmdline.PathVariable(p.Variable("kubeconfig")); path != "" {
 		return []string{path}
 	}
-	dir := cmp.Or(cmdline.PathVariable(p.Variable("data-dir")), *p.Config.DataDir, p.defaultDataDir())
+	dir := cmp.Or(cmdline.PathVariable(p.Variable("data-dir")), p.Config.DataDir, p.defaultDataDir())
 	if p.Kubeconfig == "" {
 		return []string{kubeconfigIn(dir)}
 	}

@@ -62,7 +62,7 @@ func (m manifest) locate(err error) error {
 func (m manifest) query(r *remote, served resources) (query, error) {
 	res, err := served.withKind(m.GroupVersionKind())
 	isOwn := func(k *kind.Kind) bool { return k != nil && k.GroupVersionKind() == m.GroupVersionKind() }
-	if err != nil && slices.ContainsFunc(*r.Config.Kinds, isOwn) {
+	if err != nil && slices.ContainsFunc(r.ownKinds(), isOwn) {
 		return query{}, fmt.Errorf("the server doesn't have a kind %q, but this binary does: restart the server with it", m.GetKind())
 	}
 	if err != nil {

@@ -173,7 +173,7 @@ func (p *Program) memberMoveLeader() *cobra.Command {
 
 // localCommand makes cmd work on the data directory of a control plane that is stopped.
 func (p *Program) localCommand(cmd *cobra.Command, run func(ctx context.Context, dir string, args []string) error) *cobra.Command {
-	dir := p.Config.DataDir
+	dir := &p.Config.DataDir
 	cmd.Flags().StringVar(dir, "data-dir", *dir, "the control plane's data `directory`")
 	if cmd.Args == nil {
 		cmd.Args = arguments(0, 0)
@@ -216,7 +216,7 @@ Of several survivors, recover the one with the highest term, and then the highes
 		Example: p.example("$0 member verify --data-dir ./data"),
 	}
 	return p.localCommand(withOutput(cmd), func(ctx context.Context, dir string, _ []string) error {
-		storeDir, keyFile, keys := filepath.Join(dir, "store"), filepath.Join(dir, "keys"), *p.Config.Keys
+		storeDir, keyFile, keys := filepath.Join(dir, "store"), filepath.Join(dir, "keys"), p.Config.Keys
 		if entries, err := os.ReadDir(storeDir); len(entries) == 0 {
 			return fmt.Errorf("%s holds no store: want the data directory of a control plane: %w", dir, cmp.Or(err, fs.ErrNotExist))
 		}
@@ -250,7 +250,7 @@ Also run it on a copy of a data directory before you start that.`,
 		if err := confirm(ctx, cmd, "All other members will be dropped, with any writes that "+dir+" lacks."); err != nil {
 			return err
 		}
-		info, err := controlplane.Recover(ctx, dir, *p.Config.Keys)
+		info, err := controlplane.Recover(ctx, dir, p.Config.Keys)
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 func (p *Program) agentKinds() (kinds []*kind.Kind) {
-	for _, a := range *p.Config.Agents {
+	for _, a := range p.allAgents() {
 		if a.Kind != nil { // the server reports its absence
 			kinds = append(kinds, a.Kind)
 		}
@@ -24,7 +24,7 @@ func (p *Program) agentKinds() (kinds []*kind.Kind) {
 
 // unitKinds returns the kinds that agents run and that have a subresource, in the order of their declaration.
 func (p *Program) unitKinds(subresource string) (kinds []*kind.Kind) {
-	for _, a := range *p.Config.Agents {
+	for _, a := range p.allAgents() {
 		if a.Units != nil && slices.Contains(a.Subresources, subresource) {
 			kinds = append(kinds, a.Units)
 		}

@@ -35,7 +35,7 @@ func (p *Program) ownerKinds() []*kind.Kind {
 	}
 	others := slices.Concat(p.agentKinds(), p.unitKinds(""), p.unitKinds("log"), p.setKinds())
 	excluded := func(k *kind.Kind) bool { return k == nil || slices.ContainsFunc(others, k.Is) }
-	return slices.DeleteFunc(slices.Clone(*p.Config.Kinds), excluded)
+	return slices.DeleteFunc(slices.Clone(p.ownKinds()), excluded)
 }
 
 // isOwner reports whether s names an object that stands for its set.

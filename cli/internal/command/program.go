@@ -2,17 +2,13 @@ package command
 
 import (
 	"context"
-	"net"
 	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
-	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -21,8 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/dashboard"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
-	"github.com/keelson-dev/keelson/scheduler"
-	"github.com/keelson-dev/keelson/store"
 )
 
 // Program is a cli.App or a clustercli.App.
@@ -34,7 +28,7 @@ type Program struct {
 
 	Builtins func() []*kind.Kind // the control plane's built-in kinds
 
-	Config   Config
+	Config   *controlplane.Config // the application's, into which the flags are written
 	NewPlane func() (Plane, error)
 	Started  func(context.Context, Plane) error // may be nil
 
@@ -44,30 +38,10 @@ type Program struct {
 	Gateway         *gateway.ServerConfig // after New, nil only if the application has no gateway
 	GatewayInServer bool
 
-	commands         Commands
-	configuredAgents *[]controlplane.Agents // what the server gets, whereas Config.Agents includes the parts
-}
+	commands Commands
 
-// Config points to the fields that controlplane.Config and keelson.Config share.
-type Config struct {
-	DataDir             *string
-	Keys                *store.Keyring
-	Backups             *controlplane.BackupSchedule
-	Join                *controlplane.JoinConfig
-	Store               *func(*store.Config)
-	StorageQuota        *int64
-	EventTTL            *time.Duration
-	Listen              *string
-	Listener            *net.Listener
-	Hosts               *[]string
-	CertificateLifetime *time.Duration
-	Authenticators      *[]authn.Authenticator
-	Authorizers         *[]authz.Authorizer
-	Audit               **audit.Config
-	Kinds               *[]*kind.Kind
-	Agents              *[]controlplane.Agents
-	Scheduler           *scheduler.Config
-	Logger              **zap.Logger
+	mergedKinds  []*kind.Kind          // see ownKinds
+	mergedAgents []controlplane.Agents // see allAgents
 }
 
 // Plane is a *controlplane.ControlPlane or a *keelson.Cluster.
@@ -111,7 +85,7 @@ func New(p *Program) Commands {
 	if len(p.unitKinds(duplex.DialSubresource)) > 0 {
 		cmdline.LaterCommands(root, p.portForwardCommand())
 	}
-	if len(*p.Config.Agents) > 0 {
+	if len(p.allAgents()) > 0 {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
 		cmdline.LaterCommands(root, p.enrollmentCommand(), p.cordonCommand())
 		cmdline.LaterCommands(root, p.restartCommands()...)

@@ -144,7 +144,7 @@ func checkName(name string) error {
 // completeTypes lets shells complete a command's first argument with the application's kinds, instead of with files.
 func (p *Program) completeTypes(cmd *cobra.Command) *cobra.Command {
 	cmd.ValidArgsFunction = func(_ *cobra.Command, args []string, typed string) (types []string, _ cobra.ShellCompDirective) {
-		for _, k := range *p.Config.Kinds {
+		for _, k := range p.ownKinds() {
 			if len(args) == 0 && k != nil && strings.HasPrefix(k.Plural, typed) {
 				types = append(types, k.Plural)
 			}
@@ -156,7 +156,7 @@ func (p *Program) completeTypes(cmd *cobra.Command) *cobra.Command {
 
 // exampleType returns a type for the examples in a command's help.
 func (p *Program) exampleType() string {
-	for _, k := range slices.Concat(p.unitKinds("log"), *p.Config.Kinds) {
+	for _, k := range slices.Concat(p.unitKinds("log"), p.ownKinds()) {
 		if k != nil {
 			return singular(k)
 		}

@@ -59,21 +59,21 @@ func (p *Program) serverCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := cmdline.WithSignals(cmd.Context())
 			defer stop()
-			defer cmdline.SurviveHangups(*p.Config.Logger)()
+			defer cmdline.SurviveHangups(p.Config.Logger)()
 			return s.run(ctx)
 		},
 	}
 	s.defineFlags()
-	p.Daemon(s.cmd, p.Config.Logger, s.complete)
+	p.Daemon(s.cmd, &p.Config.Logger, s.complete)
 	return s.cmd
 }
 
 func (s *server) run(ctx context.Context) (err error) {
 	debug.SetMemoryLimit(controlplane.SoftMemoryLimit())
 	// Only now, since the application's PreRunE may have its own default.
-	usesDefaultDir := *s.Config.DataDir == "" && !s.cmd.Flags().Changed("data-dir")
+	usesDefaultDir := s.Config.DataDir == "" && !s.cmd.Flags().Changed("data-dir")
 	if usesDefaultDir {
-		*s.Config.DataDir = s.defaultDataDir()
+		s.Config.DataDir = s.defaultDataDir()
 	}
 	if s.backupURL != "" {
 		if err := s.checkBackupEncryption(); err != nil {
@@ -103,7 +103,7 @@ func (s *server) run(ctx context.Context) (err error) {
 		return err
 	}
 	if usesDefaultDir {
-		if err := files.MkdirAll(*s.Config.DataDir, 0o700); err != nil {
+		if err := files.MkdirAll(s.Config.DataDir, 0o700); err != nil {
 			return fmt.Errorf(`%w: set --data-dir or %s to a directory for the cluster's data, or pass --data-dir "" to keep it in memory`,
 				err, s.Variable("data-dir"))
 		}
@@ -153,8 +153,8 @@ func (s *server) checkBackupEncryption() error {
 }
 
 func (s *server) openAuditLog() (*os.File, error) {
-	cfg := audit.Config{Logger: *s.Config.Logger}
-	if own := *s.Config.Audit; own != nil {
+	cfg := audit.Config{Logger: s.Config.Logger}
+	if own := s.Config.Audit; own != nil {
 		cfg = *own
 	}
 	if s.auditPolicy != "" {
@@ -166,7 +166,7 @@ func (s *server) openAuditLog() (*os.File, error) {
 			return nil, fmt.Errorf("--audit-policy: %w", err)
 		}
 	}
-	if dir := *s.Config.DataDir; dir != "" { // the log may be in it
+	if dir := s.Config.DataDir; dir != "" { // the log may be in it
 		if err := files.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("--data-dir: %w", err)
 		}
@@ -176,7 +176,7 @@ func (s *server) openAuditLog() (*os.File, error) {
 		return nil, fmt.Errorf("--audit-log: %w", err)
 	}
 	cfg.Writer = file
-	*s.Config.Audit = &cfg
+	s.Config.Audit = &cfg
 	return file, nil
 }
 
@@ -186,10 +186,10 @@ func (s *server) accompany(ctx context.Context, plane Plane) error {
 		<-ctx.Done() // Run reports why
 		return nil
 	}
-	log := *s.Config.Logger
+	log := s.Config.Logger
 	file := &kubeconfigFile{path: s.kubeconfigPath(), plane: plane}
 	err := file.update(ctx)
-	if dir := *s.Config.DataDir; files.Unwritable(err) && dir != "" && !s.cmd.Flags().Changed("kubeconfig") {
+	if dir := s.Config.DataDir; files.Unwritable(err) && dir != "" && !s.cmd.Flags().Changed("kubeconfig") {
 		file.path = kubeconfigIn(dir) // App.Kubeconfig is in the working directory, which a container may have read-only
 		err = file.update(ctx)
 	}
@@ -226,10 +226,10 @@ func (s *server) accompany(ctx context.Context, plane Plane) error {
 }
 
 func (s *server) kubeconfigPath() string {
-	if s.kubeconfig != "" || s.cmd.Flags().Changed("kubeconfig") || *s.Config.DataDir == "" {
+	if s.kubeconfig != "" || s.cmd.Flags().Changed("kubeconfig") || s.Config.DataDir == "" {
 		return s.kubeconfig
 	}
-	return kubeconfigIn(*s.Config.DataDir)
+	return kubeconfigIn(s.Config.DataDir)
 }
 
 // notes returns the stream to which the server prints usage hints. Without pods, standard output has only the lines about joining.
@@ -245,13 +245,13 @@ func (s *server) announce(ctx context.Context, plane Plane, kubeconfig *kubeconf
 	notes, resource := s.notes(), "namespaces"
 	if s.Pods {
 		resource = "nodes"
-	} else if agents := *s.Config.Agents; len(agents) > 0 {
+	} else if agents := s.allAgents(); len(agents) > 0 {
 		resource = agents[0].Kind.Plural
 	}
 	fmt.Fprintf(notes, "the API is at %s\n", plane.URL())
-	fmt.Fprintf(notes, "the data is in %s\n", cmp.Or(*s.Config.DataDir, "memory, and is lost when the server stops"))
+	fmt.Fprintf(notes, "the data is in %s\n", cmp.Or(s.Config.DataDir, "memory, and is lost when the server stops"))
 	if err := s.inviteAgents(ctx, plane); err != nil && ctx.Err() == nil {
-		(*s.Config.Logger).Error("cannot create a token for agents", zap.Error(err))
+		s.Config.Logger.Error("cannot create a token for agents", zap.Error(err))
 	}
 	if s.Started != nil {
 		if err := s.Started(ctx, plane); err != nil {

@@ -18,39 +18,39 @@ import (
 
 func (s *server) defineFlags() {
 	f, cfg := s.cmd.Flags(), s.Config
-	f.StringVar(cfg.DataDir, "data-dir", *cfg.DataDir, "`directory` for the cluster's state; --data-dir \"\" keeps it in memory")
-	f.Lookup("data-dir").DefValue = cmp.Or(*cfg.DataDir, s.defaultDataDir())
-	if *cfg.Listener == nil {
-		f.StringVar(cfg.Listen, "listen", cmp.Or(*cfg.Listen, "127.0.0.1:6443"), "`address` of the HTTPS API, with port 0 for a free one")
+	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "`directory` for the cluster's state; --data-dir \"\" keeps it in memory")
+	f.Lookup("data-dir").DefValue = cmp.Or(cfg.DataDir, s.defaultDataDir())
+	if cfg.Listener == nil {
+		f.StringVar(&cfg.Listen, "listen", cmp.Or(cfg.Listen, "127.0.0.1:6443"), "`address` of the HTTPS API, with port 0 for a free one")
 	}
-	f.StringSliceVar(cfg.Hosts, "hosts", *cfg.Hosts, "further `names` and addresses for the API's certificate, such as a load balancer's")
-	f.DurationVar(cfg.CertificateLifetime, "certificate-lifetime", *cfg.CertificateLifetime, "how long certificates last; 0 means a year")
+	f.StringSliceVar(&cfg.Hosts, "hosts", cfg.Hosts, "further `names` and addresses for the API's certificate, such as a load balancer's")
+	f.DurationVar(&cfg.CertificateLifetime, "certificate-lifetime", cfg.CertificateLifetime, "how long certificates last; 0 means a year")
 	f.StringVar(&s.kubeconfig, "kubeconfig", s.Kubeconfig,
 		"`file` in which to keep the administrator's kubeconfig current; empty means the file kubeconfig in --data-dir")
 	f.StringVar(&s.dashboard, "dashboard", "", "`address` of the read-only web dashboard, such as 127.0.0.1:8080")
-	f.Var((*cmdline.ByteSize)(cfg.StorageQuota), "storage-quota", "limit on the memory for stored data, such as 2Gi, or -1 for none; "+
+	f.Var((*cmdline.ByteSize)(&cfg.StorageQuota), "storage-quota", "limit on the memory for stored data, such as 2Gi, or -1 for none; "+
 		"0 means about a quarter of the memory limit")
 	f.IntVar(&s.holdVersion, "hold-version", 0, "the newest storage format to use, so that an upgrade can be rolled back; 0 means any")
 	f.StringVar(&s.auditLog, "audit-log", "", "`file` to which audit events are appended")
 	f.StringVar(&s.auditPolicy, "audit-policy", "", "`file` with an audit policy; without it, requests are recorded without bodies")
 	cmdline.Needs(f, "audit-policy", "audit-log")
 	cmdline.LaterFlags(s.cmd, func(f *pflag.FlagSet) {
-		f.DurationVar(cfg.EventTTL, "event-ttl", *cfg.EventTTL, "how long events are kept, from 1s to 1y; 0 means 1h")
+		f.DurationVar(&cfg.EventTTL, "event-ttl", cfg.EventTTL, "how long events are kept, from 1s to 1y; 0 means 1h")
 	})
 	s.defineMemberFlags(f)
 	s.defineBackupFlags(f)
 	if s.Gateway != nil {
 		cmdline.LaterFlags(s.cmd, s.defineGatewayFlags)
 	}
-	if len(*cfg.Agents) > 0 {
+	if len(s.allAgents()) > 0 {
 		cmdline.LaterFlags(s.cmd, func(f *pflag.FlagSet) {
-			f.Var(agentsTimeout{pools: s.configuredAgents}, "timeout", "how long an agent may be silent before it is lost; 0 means 40s")
+			f.Var(agentsTimeout{pools: &cfg.Agents}, "timeout", "how long an agent may be silent before it is lost; 0 means 40s")
 		})
 	}
 }
 
 func (s *server) defineMemberFlags(f *pflag.FlagSet) {
-	join := s.Config.Join
+	join := &s.Config.Join
 	cmdline.JoinFlags(f, &join.Servers, &join.CAHash, &join.Token)
 	f.StringVar(&join.Name, "name", join.Name, "this member's name, with --join; empty means the host name with a random suffix")
 	f.StringVar(&join.Address, "advertise-address", join.Address, "`host:port` at which the other members reach this one, as behind NAT")
@@ -61,7 +61,7 @@ func (s *server) defineMemberFlags(f *pflag.FlagSet) {
 }
 
 func (s *server) defineBackupFlags(f *pflag.FlagSet) {
-	b := s.Config.Backups
+	b := &s.Config.Backups
 	f.StringVar(&b.Dir, "backup-dir", b.Dir, "`directory` for scheduled backups")
 	f.StringVar(&s.backupURL, "backup-url", "", "`URL` of a storage for scheduled backups, such as s3://BUCKET/PREFIX; "+s.knownSchemes())
 	cmdline.Alternatives(f, "backup-dir", "backup-url")
@@ -103,7 +103,7 @@ func (p *Program) passphraseFlag(f *pflag.FlagSet, name string, into *string) {
 func (s *server) complete() error {
 	f, cfg := s.cmd.Flags(), s.Config
 	if f.Changed("listen") {
-		if err := checkAddress("listen", *cfg.Listen); err != nil {
+		if err := checkAddress("listen", cfg.Listen); err != nil {
 			return err
 		}
 	}
@@ -123,15 +123,15 @@ func (s *server) complete() error {
 	if s.holdVersion < 0 {
 		return fmt.Errorf("--hold-version %d: want the number of a storage format, or 0", s.holdVersion)
 	}
-	if own := *cfg.Store; s.holdVersion > 0 {
-		*cfg.Store = func(c *store.Config) {
+	if own := cfg.Store; s.holdVersion > 0 {
+		cfg.Store = func(c *store.Config) {
 			if own != nil {
 				own(c)
 			}
 			c.HoldVersion = s.holdVersion
 		}
 	}
-	backups := cfg.Backups
+	backups := &cfg.Backups
 	if s.backupURL != "" {
 		backups.Dir = ""
 	} else if f.Changed("backup-dir") {

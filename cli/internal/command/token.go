@@ -41,7 +41,7 @@ func (p *Program) tokenCommand() *cobra.Command {
 
 // joiners returns the kinds of machines that can join, as "token create" names them.
 func (p *Program) joiners() (names []string) {
-	if len(*p.Config.Agents) == 1 {
+	if len(p.allAgents()) == 1 {
 		names = append(names, "agent")
 	} else {
 		for _, k := range p.agentKinds() {
@@ -104,7 +104,7 @@ It is not listed, and is revoked with the kubeconfig.`,
 	}
 	ttl := cmd.Flags().Duration("ttl", time.Hour, "how long the token is valid")
 	var limits agentapi.TokenLimits
-	if len(*p.Config.Agents) > 0 {
+	if len(p.allAgents()) > 0 {
 		cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) {
 			f.StringVar(&limits.Name, "name", "", "the only `name` under which an agent can join")
 			f.IntVar(&limits.Uses, "uses", 0, "how many agents can join; 0 means any `number`")

@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"maps"
 	"os"
 	"path/filepath"
@@ -24,7 +25,7 @@ var (
 	variable  = regexp.MustCompile(`\bKEELSON_[A-Z0-9_]+`)
 )
 
-// configFields returns the exported fields of the struct Config in the package in dir.
+// configFields returns the exported fields of the struct Config in the package in dir, with those of an embedded controlplane.Config.
 func configFields(t *testing.T, dir string) []string {
 	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	require.NoError(t, err)
@@ -43,6 +44,10 @@ func configFields(t *testing.T, dir string) []string {
 			config, ok := spec.Type.(*ast.StructType)
 			require.True(t, ok, "%s: Config is not declared as a struct", path)
 			for _, field := range config.Fields.List {
+				if types.ExprString(field.Type) == "controlplane.Config" {
+					names = append(names, configFields(t, "controlplane")...)
+					continue
+				}
 				require.NotEmpty(t, field.Names, "%s: this test cannot list the fields of an embedded struct", path)
 				for _, name := range field.Names {
 					names = append(names, name.Name)

@@ -1,2 +1,0 @@
-// Package clustertest checks the packages that are built on package cluster.
-package clustertest
