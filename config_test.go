@@ -83,3 +83,18 @@ func TestMachineAddresses(t *testing.T) {
 	}
 	require.NotContains(t, clusterpki.ServerHosts("127.0.0.1:6443", nil), hostnet.IP().String())
 }
+
+// A function that takes a ControlPlane must not start half of a cluster.
+func TestEmbeddedControlPlaneRunsTheCluster(t *testing.T) {
+	cluster, err := New(Config{DNS: "127.0.0.1:0"})
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- cluster.ControlPlane.Run(ctx) }()
+
+	_, err = cluster.DNSAddr(ctx)
+	require.NoError(t, err)
+	require.ErrorIs(t, cluster.Run(ctx), ErrAlreadyRun)
+	cancel()
+	require.NoError(t, <-ended)
+}

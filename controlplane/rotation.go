@@ -3,7 +3,7 @@ package controlplane
 import (
 	"context"
 
-	"github.com/keelson-dev/keelson/internal/plane"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 )
 
 // CARotation is one step of a rotation of the cluster CA.
@@ -47,7 +47,7 @@ type CAStatus struct {
 //
 // Over HTTPS, a cluster administrator can POST the step as JSON to /keelson/v1/ca, and GET the status there.
 func (c *ControlPlane) RotateCA(ctx context.Context, step CARotation) error {
-	return coreOf(c).RotateCA(ctx, plane.CARotation(step))
+	return coreOf(c).RotateCA(ctx, adminapi.CARotation(step))
 }
 
 // CAStatus returns the state of the cluster CA. A member needs quorum.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/backup"
+	"github.com/keelson-dev/keelson/internal/plane/diagnosis"
 )
 
 // finalBackupTimeout and drainTime together fit into the 30 seconds that Kubernetes gives a pod to stop.
@@ -26,9 +27,6 @@ type scheduledBackups struct {
 
 	status atomic.Pointer[adminapi.Backups] // as of the last inspection of the storage; nil without one
 }
-
-// backupComponents are the lines of Health that a member publishes to the others.
-var backupComponents = []string{adminapi.BackupProblem, adminapi.RetentionProblem, adminapi.RestoreProblem}
 
 // openBackups is called after the store is opened. It fails if the data directory is older than the backups of RestoreIfEmpty.
 func (c *Core) openBackups(ctx context.Context) error {
@@ -136,7 +134,7 @@ func (c *Core) reportBackups(ctx context.Context, state backup.State) {
 		c.Failures.Report(adminapi.RestoreProblem, state.Restore)
 	}
 	problems := map[string]string{}
-	for _, component := range backupComponents {
+	for _, component := range diagnosis.BackupComponents {
 		if err := c.Failures.Of(component); err != nil {
 			problems[component] = err.Error()
 		}
@@ -144,4 +142,37 @@ func (c *Core) reportBackups(ctx context.Context, state backup.State) {
 	if err := backup.PublishProblems(ctx, c.Store, problems); err != nil { // Health reports a store without quorum or disk space
 		c.log.Debug("cannot tell the other members about the backups", zap.Error(err))
 	}
+}
+
+// listPatience is how long a status request waits for the backup storage.
+const listPatience = 5 * time.Second
+
+// backupStatus returns nil without scheduled backups.
+func (c *Core) backupStatus(ctx context.Context) *adminapi.Backups {
+	schedule, err := c.backupSchedule(ctx)
+	if err != nil {
+		return nil
+	}
+	inspecting, cancel := context.WithTimeout(ctx, listPatience)
+	defer cancel()
+	state, err := schedule.Inspect(inspecting) // this also updates Health
+	if err != nil {
+		state = backup.State{Failure: err}
+	}
+	status := statusOf(schedule, state)
+	if ctx.Err() == nil {
+		c.backups.status.Store(status)
+	}
+	return status
+}
+
+func statusOf(schedule *backup.Schedule, state backup.State) *adminapi.Backups {
+	status := &adminapi.Backups{}
+	status.Every.Duration = schedule.Every
+	if listed := state.Lineage != nil; listed {
+		status.Last, status.Newest, status.Cluster = state.Newest.Time, state.Newest.Name, state.Lineage[len(state.Lineage)-1]
+	} else if state.Failure != nil {
+		status.Error = state.Failure.Error()
+	}
+	return status
 }

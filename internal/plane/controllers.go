@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
+	"github.com/keelson-dev/keelson/internal/plane/peers"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/agents"
@@ -33,7 +34,7 @@ import (
 )
 
 // LeaderLease is the Lease in kube-system by which members elect the one that runs the controllers.
-const LeaderLease = "keelson"
+const LeaderLease = peers.LeaderLease
 
 // Controller is a built-in controller. Resources are named as by kubectl api-resources -o name.
 type Controller struct {
@@ -171,10 +172,13 @@ func (c *Core) NewTerm() error {
 		t.pools, err = c.agents.NewSchedulers(c.As("kube-scheduler"), c.log.Named("scheduler"), c.cfg.TracerProvider)
 	}
 	if err == nil && len(c.cfg.Agents) > 0 {
-		t.gateways, err = c.newGatewayMonitor(m)
+		t.gateways, err = gateways.NewMonitor(m, gateways.Config{
+			Client: c.As("apiserver"), Logger: c.log.Named("gateways"), CertificateLifetime: c.cfg.CertificateLifetime,
+		})
 	}
 	if err == nil {
-		t.problems, err = c.newKeeper(t)
+		schedulers := append(slices.Collect(maps.Values(t.pools)), t.Scheduler)
+		t.problems, err = c.diagnosis.NewKeeper(m, schedulers, t.gateways)
 	}
 	if err != nil {
 		return err
@@ -318,4 +322,22 @@ func (c *Core) ExplainObject(ctx context.Context, obj kind.Instance) (controller
 		return nil, errors.New("keelson: the controllers run on another member: call the one that holds the Lease kube-system/keelson")
 	}
 	return t.Manager.Explain(obj), nil
+}
+
+// machines returns the kind with a resource name, and the scheduler that places units on its objects, or nil.
+func (c *Core) machines(resource string) (*kind.Kind, *scheduler.Scheduler) {
+	t := c.term.Load()
+	for _, a := range c.cfg.Agents {
+		if s := t.pools[resource]; s != nil && a.Kind.String() == resource {
+			return a.Kind, s
+		}
+	}
+	k := c.cfg.Scheduler.Workload.Targets
+	if k == nil {
+		k = kind.Node.Kind()
+	}
+	if k.String() != resource {
+		return nil, nil
+	}
+	return k, t.Scheduler
 }

@@ -22,9 +22,14 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/internal/host/memlimit"
+	"github.com/keelson-dev/keelson/internal/plane/adminserver"
 	"github.com/keelson-dev/keelson/internal/plane/backup"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
+	"github.com/keelson-dev/keelson/internal/plane/diagnosis"
+	"github.com/keelson-dev/keelson/internal/plane/gatewayregistry"
+	"github.com/keelson-dev/keelson/internal/plane/keyrotation"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
+	"github.com/keelson-dev/keelson/internal/plane/peers"
 	"github.com/keelson-dev/keelson/internal/plane/storagequota"
 	"github.com/keelson-dev/keelson/internal/plane/systemobjects"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -81,6 +86,13 @@ type Core struct {
 	offer       storagequota.Offer // this member's part in the storage quota
 	eventTTL    time.Duration      // the API server's, which Config.APIServer may have changed
 
+	// Set by newServices.
+	peers     *peers.Link
+	gateways  *gatewayregistry.Registry
+	diagnosis *diagnosis.Service
+	keys      *keyrotation.Rotator
+	admin     *adminserver.Server
+
 	started atomic.Bool
 	cancel  context.CancelFunc   // stops the run
 	undo    []func() error       // in the order of the steps
@@ -94,9 +106,7 @@ type Core struct {
 
 	backups  scheduledBackups
 	misdials misdials
-	outages  outages
-	surveyed lastSurvey
-	alerts   chan struct{} // see alert
+	alerts   chan struct{} // wakes the keeper of the list of problems
 
 	listener   net.Listener         // of the HTTPS API
 	budget     *shares.Budget       // of the listener's clients
@@ -134,7 +144,8 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 		opened: make(chan struct{}), ready: make(chan struct{}), stopped: make(chan struct{}),
 		changing: make(chan struct{}, 1), replicated: make(chan struct{}), electing: make(chan struct{}),
 	}
-	c.alerts, c.Failures.OnFailure = make(chan struct{}, 1), c.alert
+	c.alerts = make(chan struct{}, 1)
+	c.Failures.OnFailure = func() { rungroup.Notify(c.alerts) }
 	c.offer = storagequota.Offer{Memory: memlimit.Bytes(), Bytes: cfg.StorageQuota}
 	c.budget = c.newBudget()
 	c.setUpMetrics()

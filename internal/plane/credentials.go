@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/internal/certs/logintoken"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
@@ -109,4 +111,27 @@ func (c *Core) loopbackPeers(ctx context.Context) (urls []string) {
 		return nil
 	}
 	return urls
+}
+
+// memberURLs is Servers with the members that do not publish their addresses.
+func (c *Core) memberURLs(ctx context.Context) ([]string, error) {
+	servers, err := c.Servers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	status, err := c.Store.Status(ctx)
+	for _, m := range status.Members {
+		// Members that joined by token share the API's port. Those on a loopback address are not among Servers.
+		if url := "https://" + m.Addr; c.cfg.Member == nil && m.Name != status.Name && !slices.Contains(servers, url) {
+			servers = append(servers, url)
+		}
+	}
+	return servers, err
+}
+
+// authenticator identifies users by certificate, also through the dashboard, by Config.Tokens and by Config.Authenticators.
+func (c *Core) authenticator() authn.Authenticator {
+	certificates := c.agents.Enrollment.Readmitting(c.Credentials.Authenticator())
+	builtin := []authn.Authenticator{certificates, logintoken.Authenticator(c.Credentials.Authenticator()), authn.Tokens(c.cfg.Tokens)}
+	return authn.Union(append(builtin, c.cfg.Authenticators...)...)
 }

@@ -4,20 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"slices"
-	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/labels"
-
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/bootstrap"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/agents"
@@ -80,25 +74,4 @@ func (c *Core) DecideEnrollment(ctx context.Context, id string, d agent.Decision
 		return err
 	}
 	return c.enrollments.Resolve(ctx, id, d)
-}
-
-// serveEnrollments lists and decides the held enrollments.
-func (c *Core) serveEnrollments(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
-	ctx := r.Context()
-	id, single := strings.CutPrefix(r.URL.Path, adminapi.EnrollmentsPath+"/")
-	if !single {
-		held, err := c.HeldEnrollments(ctx)
-		return adminapi.List[agent.HeldEnrollment]{Items: held}, err
-	}
-	var d agent.Decision
-	if err := decodeStrictly(w, r, &d); err != nil {
-		return nil, err
-	}
-	if err := c.DecideEnrollment(ctx, id, d); err != nil {
-		return nil, err
-	}
-	c.record(r, user, "decided an enrollment: "+string(d.Verdict), "enrollment", id)
-	audit.Annotate(ctx, "keelson.dev/verdict", string(d.Verdict))
-	audit.Annotate(ctx, "keelson.dev/labels", labels.Set(d.Labels).String())
-	return success(), nil
 }

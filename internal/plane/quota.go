@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/eventpruner"
 	"github.com/keelson-dev/keelson/internal/plane/storagequota"
 	"github.com/keelson-dev/keelson/internal/private"
@@ -90,4 +91,13 @@ type quotaServer struct{ *apiserver.Server }
 
 func (s quotaServer) SetStorageQuotaSource(source string) {
 	private.Of(s.Server).QuotaSource.Store(&source)
+}
+
+// storageStatus returns the use of the storage quota.
+func (c *Core) storageStatus() *adminapi.Storage {
+	status := &adminapi.Storage{UsedBytes: c.Server.StorageUsed()}
+	if keeper := c.quota.Load(); keeper != nil {
+		status.QuotaBytes, status.LimitedBy = keeper.Quota(), keeper.LimitedBy()
+	}
+	return status
 }

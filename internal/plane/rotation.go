@@ -10,28 +10,13 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
-// CARotation has the fields of controlplane.CARotation.
-type CARotation struct {
-	Step        string `json:"step"`
-	Certificate string `json:"certificate,omitempty"`
-	Key         string `json:"key,omitempty"`
-	Force       bool   `json:"force,omitempty"`
-}
-
-// CAStatus has the fields of controlplane.CAStatus.
-type CAStatus struct {
-	Hash    string   `json:"hash"`
-	Step    string   `json:"step,omitempty"`
-	Other   string   `json:"other,omitempty"`
-	Waiting []string `json:"waiting,omitempty"`
-}
-
-func (c *Core) RotateCA(ctx context.Context, step CARotation) error {
+func (c *Core) RotateCA(ctx context.Context, step adminapi.CARotation) error {
 	cr, err := c.credentials(ctx)
 	if err != nil {
 		return err
@@ -67,7 +52,7 @@ func (c *Core) RotateCA(ctx context.Context, step CARotation) error {
 	return nil
 }
 
-func (c *Core) CAStatus(ctx context.Context) (status CAStatus, err error) {
+func (c *Core) CAStatus(ctx context.Context) (status adminapi.CAStatus, err error) {
 	cr, err := c.credentials(ctx)
 	if err != nil {
 		return status, err
@@ -78,7 +63,7 @@ func (c *Core) CAStatus(ctx context.Context) (status CAStatus, err error) {
 		status.Waiting, err = c.waitingForCA(ctx)
 	}
 	if err != nil {
-		return CAStatus{}, fmt.Errorf("keelson: CAStatus: %w", err)
+		return adminapi.CAStatus{}, fmt.Errorf("keelson: CAStatus: %w", err)
 	}
 	return status, nil
 }
@@ -113,7 +98,7 @@ func (c *Core) waitingForCA(ctx context.Context) (waiting []string, err error) {
 			return nil, err
 		}
 	}
-	gateways, err := c.gatewaysWaitingForCA(ctx)
+	gateways, err := c.gateways.WaitingForCA(ctx)
 	return append(waiting, gateways...), err
 }
 

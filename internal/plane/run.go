@@ -62,7 +62,9 @@ func (c *Core) BecomeReady(ctx context.Context) error {
 	}
 	if ctx.Err() == nil {
 		close(c.ready)
-		c.followKeyRotations(ctx)
+		if c.Dir != "" {
+			c.newGroup(ctx).Go("key rotation", c.keys.Run)
+		}
 		c.announceNewcomers(ctx)
 	}
 	return nil

@@ -90,6 +90,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		c.agents.AllowClaims(c.Server.Client)
 		c.agents.AllowTokens(c.AccountKeys, c.Credentials)
 	}
+	c.newServices()
 	if c.Store.Name() != "" {
 		return c.serveMembers()
 	}
@@ -115,7 +116,7 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 		api.Go("sessions of agents", func(ctx context.Context) error { return c.agents.Run(ctx, c.log) })
 	}
 	api.Go("expiry of learners", c.expireLearners)
-	api.Go("watch of the quorum", c.watchQuorum)
+	api.Go("watch of the quorum", c.diagnosis.Run)
 	for name, run := range components {
 		api.Go(name, run)
 	}
@@ -181,8 +182,8 @@ func (c *Core) HandlerFor(user authn.User) http.Handler {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		if c.adminRoute(r.URL.Path).serve != nil {
-			r = wire.WithRoute(r, c.serveAdmin)
+		if c.admin.Serves(r.URL.Path) {
+			r = wire.WithRoute(r, c.admin.Serve)
 		}
 		api := c.Server.HandlerFor(user)
 		if hostnet.FromSocket(r) { // clients in this process are not limited to a share

@@ -79,11 +79,7 @@ func (c *Core) restrictSigning(ctx context.Context, req *certificatesv1.Certific
 func (c *Core) nameInUse(ctx context.Context, signer, subject string) (denial string, _ error) {
 	switch {
 	case signer == gatewayapi.Signer:
-		for _, g := range c.listGateways(ctx) { // one whose certificate has expired or is revoked need not wait until it is lost
-			if g.User == subject && g.State == string(gatewayapi.Running) && time.Now().Before(g.Expires) {
-				return fmt.Sprintf("the cluster has a gateway %s, which is running: choose another name, or stop that gateway", g.Name), nil
-			}
-		}
+		return c.gateways.NameInUse(ctx, subject), nil
 	case signer == certificatesv1.KubeAPIServerClientKubeletSignerName && c.Serves("nodes"):
 		node, err := client.For(c.As("apiserver"), kind.Node).Get(ctx, "", strings.TrimPrefix(subject, clusterpki.NodeUserPrefix))
 		if err != nil || !controller.NodeReady(node) {

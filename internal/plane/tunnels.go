@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // newHub leaves half of the connections to the API, so that tunnels cannot lock its clients out.
@@ -67,4 +68,13 @@ func (c *Core) tunnelOwner(user authn.User) (tunnel.Owner, bool) {
 		return tunnel.Owner{Key: user.Name, Replaced: func(context.Context) bool { return false }}, true
 	}
 	return c.agents.TunnelOwner(user)
+}
+
+// serveMember serves the requests of the other members, which the store has authenticated.
+func (c *Core) serveMember(w http.ResponseWriter, r *http.Request) {
+	if !rungroup.IsClosed(c.ready) {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
+	c.peers.ServeHTTP(w, r)
 }

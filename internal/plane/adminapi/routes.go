@@ -3,6 +3,7 @@ package adminapi
 import (
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/internal/conn/wellknown"
@@ -18,7 +19,7 @@ const (
 	ChartsPath       = "/keelson/v1/charts"        // GET, for one namespace with the parameter namespace: Charts
 	DirectoriesPath  = "/keelson/v1/directories"   // GET with the parameter resource of agents, and perhaps name: List of Directory
 	GatewaysPath     = "/keelson/v1/gateways"      // GET: List of Gateway, which is empty without the permission for StatusPath
-	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
+	CAPath           = "/keelson/v1/ca"            // GET, or POST a CARotation: CAStatus
 	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials
 	MemberTokensPath = "/keelson/v1/member-tokens" // GET: List of Token; POST a TokenRequest: Token; DELETE, also with /ID
@@ -233,4 +234,9 @@ type MemberKey struct {
 	Done  bool   `json:"done"`
 	Key   string `json:"key,omitempty"`   // the name of the key that it has changed to
 	Error string `json:"error,omitempty"` // why it has failed
+}
+
+// Refusal returns the error with which a route rejects a request.
+func Refusal(code int32, reason metav1.StatusReason, message string) *apierrors.StatusError {
+	return &apierrors.StatusError{ErrStatus: metav1.Status{Status: metav1.StatusFailure, Code: code, Reason: reason, Message: message}}
 }

@@ -1,4 +1,4 @@
-package plane
+package adminserver
 
 import (
 	"net/http"
@@ -9,8 +9,8 @@ import (
 )
 
 // serveDirectories returns the directories of the units that the user may list. Each member serves it from its own caches and tunnels.
-func (c *Core) serveDirectories(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
-	if c.agents == nil {
+func (u *Units) serveDirectories(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	if u.Pools == nil {
 		return adminapi.List[adminapi.Directory]{}, nil
 	}
 	type scope struct {
@@ -20,7 +20,7 @@ func (c *Core) serveDirectories(_ http.ResponseWriter, r *http.Request, user aut
 	decided := map[scope]bool{}
 	mayList := func(s scope) bool {
 		if _, ok := decided[s]; !ok {
-			decided[s] = c.allows(r.Context(), attributes(user, "list", s.units, s.namespace, ""))
+			decided[s] = u.allows(r.Context(), attributes(user, "list", s.units, s.namespace, ""))
 		}
 		return decided[s]
 	}
@@ -28,6 +28,6 @@ func (c *Core) serveDirectories(_ http.ResponseWriter, r *http.Request, user aut
 		return mayList(scope{units: units}) || mayList(scope{units: units, namespace: namespace})
 	}
 	query := r.URL.Query()
-	dirs, err := c.agents.Directories(r.Context(), user, query.Get("resource"), query.Get("name"), visible)
+	dirs, err := u.Pools.Directories(r.Context(), user, query.Get("resource"), query.Get("name"), visible)
 	return adminapi.List[adminapi.Directory]{Items: dirs}, err
 }

@@ -1,4 +1,4 @@
-package plane
+package adminserver
 
 import (
 	"cmp"
@@ -11,7 +11,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
@@ -30,10 +29,10 @@ type explainQuery struct {
 
 // serveExplanation reports the controllers' and the scheduler's view of an object. It requires the verb explain, and omits information
 // about objects that the user cannot read.
-func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+func (u *Units) serveExplanation(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
 	resource, namespace, name := query.Get("resource"), query.Get("namespace"), query.Get("name")
-	k := c.storedKind(resource)
+	k := u.storedKind(resource)
 	if k == nil || name == "" || resource == "secrets" { // a controller's error could quote a value
 		return nil, fmt.Errorf("%w: resource is %q and name is %q: want a served resource other than secrets, such as jobs.example.com, "+
 			"and the name of one of its objects", clusterpki.ErrInvalid, resource, name)
@@ -45,36 +44,41 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	if !k.Namespaced {
 		namespace = ""
 	}
-	if err := c.require(r, attributes(user, "explain", k, namespace, name), "the verb explain on "+resource); err != nil {
+
+	if err := u.require(r, attributes(user, "explain", k, namespace, name), "the verb explain on "+resource); err != nil {
 		return nil, err
 	}
 	ctx = audit.With(ctx, nil) // the record is for the decision above
-	obj, err := client.For(c.ClientFor(user), kind.Untyped(k)).Get(ctx, namespace, name)
+	obj, err := client.For(u.ClientFor(user), kind.Untyped(k)).Get(ctx, namespace, name)
 	if err != nil {
 		return nil, err
 	}
+
+	// The leader reports everything that the query allows, so the permissions for the placement are checked here.
 	q := explainQuery{Object: problems.ObjectOf(k, namespace, name), MaxTargets: int(limit)}
-	if targets := c.targetsOf(k, obj); targets != nil {
-		q.Others = c.allows(ctx, attributes(user, "list", k, "", ""))
-		q.Targets = c.allows(ctx, attributes(user, "list", targets, "", ""))
+	if targets := u.targetsOf(k, obj); targets != nil {
+		q.Others = u.allows(ctx, attributes(user, "list", k, "", ""))
+		q.Targets = u.allows(ctx, attributes(user, "list", targets, "", ""))
 	}
-	whole, err := fromLeader(ctx, c, explainPath, q, c.explanation)
-	if err != nil && !c.leads(c.term.Load()) {
-		return c.explainElsewhere(ctx) // the client may reach the leader itself, even one of an earlier release
+	whole, err := u.askExplanation(ctx, q)
+	if err != nil && !u.leads() {
+		servers, err := u.MemberURLs(ctx) // the client may reach the leader itself, even one of an earlier release
+		return adminapi.Explanation{Elsewhere: servers}, err
 	} else if err != nil {
 		return nil, err
 	}
-	v := c.newViewer(user)
+
+	v := u.problems.newViewer(user)
 	v.decisions[q.Object] = true // the user has just read it
 	list, err := v.listWithInherited(ctx, problems.Query{Object: q.Object})
 	if err != nil {
 		return nil, err
 	}
-	e := adminapi.Explanation{Controllers: []string{}, Placement: whole.Placement, LastFailure: c.agents.LastFailure(k, obj)}
+	e := adminapi.Explanation{Controllers: []string{}, Placement: whole.Placement, LastFailure: u.Pools.LastFailure(k, obj)}
 	e.Requests = whole.Requests
 	e.Problems, e.Incomplete = v.redact(ctx, slices.Concat(list.Current, list.Inherited, list.Ended)), list.Incomplete
 	for i, a := range whole.Attempts {
-		if c.mayRead(ctx, user, a, q.Object) {
+		if u.mayRead(ctx, user, a, q.Object) {
 			e.Controllers, e.Attempts = append(e.Controllers, whole.Controllers[i]), append(e.Attempts, a)
 		}
 	}
@@ -82,8 +86,8 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 }
 
 // storedKind returns the storage version of a served resource, or nil.
-func (c *Core) storedKind(resource string) *kind.Kind {
-	for _, k := range c.Server.Kinds().Resources() {
+func (u *Units) storedKind(resource string) *kind.Kind {
+	for _, k := range u.Served().Resources() {
 		if k.String() == resource {
 			return k.Stored()
 		}
@@ -92,21 +96,21 @@ func (c *Core) storedKind(resource string) *kind.Kind {
 }
 
 // explanation returns the placement of an object, and the attempts for it and all of its dependents.
-func (c *Core) explanation(ctx context.Context, q explainQuery) (e adminapi.Explanation, _ error) {
-	k := c.storedKind(q.Object.Resource)
+func (u *Units) explanation(ctx context.Context, q explainQuery) (e adminapi.Explanation, _ error) {
+	k := u.storedKind(q.Object.Resource)
 	if k == nil {
 		return e, fmt.Errorf("%w: %s is not served", clusterpki.ErrInvalid, q.Object.Resource)
 	}
-	obj, err := client.For(c.As("apiserver"), kind.Untyped(k)).Get(ctx, q.Object.Namespace, q.Object.Name)
+	obj, err := client.For(u.Client, kind.Untyped(k)).Get(ctx, q.Object.Namespace, q.Object.Name)
 	if err != nil {
 		return e, err
 	}
-	attempts, err := c.ExplainObject(ctx, obj)
+	attempts, err := u.Explainer.ExplainObject(ctx, obj)
 	if err != nil {
 		return e, err
 	}
-	e.Placement = c.placement(ctx, k, obj, q)
-	e.Requests = c.explainRequests(q.Object)
+	e.Placement = u.placement(ctx, k, obj, q)
+	e.Requests = u.Gateways.ExplainRequests(q.Object)
 	for _, a := range attempts {
 		isQuiet := a.Message == "" && a.Err == "" && a.Running.IsZero()
 		if e.Placement != nil && (a.Controller == "scheduler" || isQuiet) {
@@ -121,53 +125,29 @@ func (c *Core) explanation(ctx context.Context, q explainQuery) (e adminapi.Expl
 	return e, nil
 }
 
-func attributes(user authn.User, verb string, k *kind.Kind, namespace, name string) authz.Attributes {
-	return authz.Attributes{User: user, Verb: verb, Group: k.Group, Version: k.Version, Resource: k.Plural, Namespace: namespace, Name: name}
-}
-
-func (c *Core) allows(ctx context.Context, a authz.Attributes) bool {
-	d, err := c.Server.Authorize(ctx, a)
-	return err == nil && d.Allowed
-}
-
 // mayRead reports whether a user who can read obj may see an attempt. An attempt names no API group, so every kind with its name counts.
-func (c *Core) mayRead(ctx context.Context, user authn.User, a adminapi.Attempt, obj adminapi.ProblemObject) bool {
+func (u *Units) mayRead(ctx context.Context, user authn.User, a adminapi.Attempt, obj adminapi.ProblemObject) bool {
 	if a.Kind == obj.Kind && a.Namespace == obj.Namespace && a.Name == obj.Name {
 		return true
 	}
-	return a.Kind != "Secret" && !slices.ContainsFunc(c.Server.Kinds().Resources(), func(other *kind.Kind) bool {
-		return other.Name == a.Kind && !c.allows(ctx, attributes(user, "get", other, a.Namespace, a.Name))
+	return a.Kind != "Secret" && !slices.ContainsFunc(u.Served().Resources(), func(other *kind.Kind) bool {
+		return other.Name == a.Kind && !u.allows(ctx, attributes(user, "get", other, a.Namespace, a.Name))
 	})
 }
 
-func (c *Core) explainElsewhere(ctx context.Context) (adminapi.Explanation, error) {
-	servers, err := c.Servers(ctx)
-	if err != nil {
-		return adminapi.Explanation{}, err
-	}
-	status, err := c.Store.Status(ctx)
-	for _, m := range status.Members {
-		// Members that joined by token share the API's port. Those on a loopback address are not among Servers.
-		if url := "https://" + m.Addr; c.cfg.Member == nil && m.Name != status.Name && !slices.Contains(servers, url) {
-			servers = append(servers, url)
-		}
-	}
-	return adminapi.Explanation{Elsewhere: servers}, err
-}
-
 // placement returns nil unless obj is a unit that waits for a scheduler.
-func (c *Core) placement(ctx context.Context, k *kind.Kind, obj kind.Instance, q explainQuery) *adminapi.Placement {
-	targets := c.targetsOf(k, obj)
+func (u *Units) placement(ctx context.Context, k *kind.Kind, obj kind.Instance, q explainQuery) *adminapi.Placement {
+	targets := u.targetsOf(k, obj)
 	if targets == nil {
 		return nil
 	}
-	if why, outside := c.agents.OutsideQueue(k, obj); outside {
+	if why, outside := u.Pools.OutsideQueue(k, obj); outside {
 		if why == "" {
 			return nil
 		}
 		return &adminapi.Placement{Message: why}
 	}
-	e, err := c.Explain(ctx, obj)
+	e, err := u.Explainer.Explain(ctx, obj)
 	if err != nil || e.Bound != "" {
 		return nil
 	}
@@ -175,7 +155,7 @@ func (c *Core) placement(ctx context.Context, k *kind.Kind, obj kind.Instance, q
 	if q.Others {
 		p.ReservedFor = e.ReservedFor
 	}
-	s, err := c.schedulerOf(ctx, c.agents.PoolOf(obj))
+	s, err := u.Scheduler(ctx, u.Pools.PoolOf(obj))
 	if err != nil || !q.Targets {
 		return p
 	}
@@ -201,15 +181,15 @@ func (c *Core) placement(ctx context.Context, k *kind.Kind, obj kind.Instance, q
 }
 
 // targetsOf returns the kind on which the objects of k are placed, or nil.
-func (c *Core) targetsOf(k *kind.Kind, obj kind.Instance) *kind.Kind {
-	for _, a := range c.cfg.Agents {
+func (u *Units) targetsOf(k *kind.Kind, obj kind.Instance) *kind.Kind {
+	for _, a := range u.Agents {
 		for _, units := range a.Runs {
-			if units.Untyped().Kind.Kind().Is(k) && c.agents.PoolOf(obj) == a.Kind.String() {
+			if units.Untyped().Kind.Kind().Is(k) && u.Pools.PoolOf(obj) == a.Kind.String() {
 				return a.Kind
 			}
 		}
 	}
-	w := c.cfg.Scheduler.Workload
+	w := u.Workload
 	places := func(w scheduler.Workload) bool { return w.Units != nil && w.Units.Is(k) }
 	switch {
 	case places(w), slices.ContainsFunc(w.More, places):

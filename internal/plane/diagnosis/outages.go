@@ -1,4 +1,4 @@
-package plane
+package diagnosis
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/plane/problems"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -29,18 +28,18 @@ type outages struct {
 	ended []problems.Outage
 }
 
-// watchQuorum runs until ctx is canceled.
-func (c *Core) watchQuorum(ctx context.Context) error {
+// Run records and logs the outages of this member, until ctx is canceled.
+func (s *Service) Run(ctx context.Context) error {
 	select {
-	case <-c.replicated:
+	case <-s.cfg.Replicated:
 	case <-ctx.Done():
 		return nil
 	}
-	log := c.log.Named("problems").With(zap.String("cause", problems.NoQuorum))
+	log := s.cfg.Logger.With(zap.String("cause", problems.NoQuorum))
 	for logged := false; rungroup.Sleep(ctx, outageInterval); {
-		began := c.outages.since()
-		c.outages.observe(c.hasQuorum(), time.Now())
-		switch lasts := c.outages.hasLasted(); {
+		began := s.outages.since()
+		s.outages.observe(s.hasQuorum(), time.Now())
+		switch lasts := s.outages.hasLasted(); {
 		case lasts && !logged:
 			log.Warn("a problem has begun", zap.String("problem", "this member has no quorum"), zap.Time("since", began))
 			logged = true
@@ -53,8 +52,8 @@ func (c *Core) watchQuorum(ctx context.Context) error {
 }
 
 // hasQuorum is also false for a member that hears the leader, but cannot catch up.
-func (c *Core) hasQuorum() bool {
-	return c.Store.HasLeader() && private.Of(c.Server).Quorum().Err() == nil
+func (s *Service) hasQuorum() bool {
+	return s.cfg.Store.HasLeader() && s.cfg.Quorum().Err() == nil
 }
 
 func (o *outages) observe(hasQuorum bool, now time.Time) {

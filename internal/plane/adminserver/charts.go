@@ -1,4 +1,4 @@
-package plane
+package adminserver
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/plane/peers"
 )
 
 // chartsQuery selects the units that charts count. Members of different releases exchange it.
@@ -16,12 +17,12 @@ type chartsQuery struct {
 }
 
 // serveCharts counts only the units that the user may list.
-func (c *Core) serveCharts(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+func (u *Units) serveCharts(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	q := chartsQuery{Namespace: r.URL.Query().Get("namespace")}
-	for _, pool := range c.cfg.Agents {
+	for _, pool := range u.Agents {
 		for _, units := range pool.Runs {
 			k := units.Untyped().Kind.Kind()
-			if (k.Namespaced || q.Namespace == "") && c.allows(r.Context(), attributes(user, "list", k, q.Namespace, "")) {
+			if (k.Namespaced || q.Namespace == "") && u.allows(r.Context(), attributes(user, "list", k, q.Namespace, "")) {
 				q.Resources = append(q.Resources, k.String())
 			}
 		}
@@ -29,13 +30,13 @@ func (c *Core) serveCharts(_ http.ResponseWriter, r *http.Request, user authn.Us
 	if len(q.Resources) == 0 {
 		return adminapi.Charts{}, nil
 	}
-	charts, err := fromLeader(r.Context(), c, chartsPath, q, c.charts)
-	if errors.Is(err, errNoList) { // an earlier release keeps no charts
+	charts, err := u.askCharts(r.Context(), q)
+	if errors.Is(err, peers.ErrNotServed) { // an earlier release keeps no charts
 		return adminapi.Charts{}, nil
 	}
 	return charts, err
 }
 
-func (c *Core) charts(_ context.Context, q chartsQuery) (adminapi.Charts, error) {
-	return c.agents.Charts(q.Resources, q.Namespace), nil
+func (u *Units) charts(_ context.Context, q chartsQuery) (adminapi.Charts, error) {
+	return u.Pools.Charts(q.Resources, q.Namespace), nil
 }

@@ -1,4 +1,4 @@
-package plane
+package diagnosis
 
 import (
 	"sync"

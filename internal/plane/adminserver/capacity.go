@@ -1,4 +1,4 @@
-package plane
+package adminserver
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/unit/agents/fleet"
@@ -23,26 +22,26 @@ type capacityQuery struct {
 }
 
 // serveCapacity reports what is requested of the machines that the user may read. Other kinds of objects have no capacity.
-func (c *Core) serveCapacity(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+func (u *Units) serveCapacity(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	ctx, values := r.Context(), r.URL.Query()
 	q := capacityQuery{Resource: values.Get("resource"), Names: values["name"], Total: values.Has("total")}
 	if len(q.Names) > maxNamedChecks {
 		return nil, fmt.Errorf("%w: the request names %d machines: want at most %d", clusterpki.ErrInvalid, len(q.Names), maxNamedChecks)
 	}
-	k, s := c.machines(q.Resource)
+	k, s := u.Machines(q.Resource)
 	if s == nil {
 		return adminapi.Capacity{}, nil
 	}
-	if !c.allows(ctx, attributes(user, "list", k, "", "")) {
+	if !u.allows(ctx, attributes(user, "list", k, "", "")) {
 		q.Total = false
-		q.Names = slices.DeleteFunc(q.Names, func(name string) bool { return !c.allows(ctx, attributes(user, "get", k, "", name)) })
+		q.Names = slices.DeleteFunc(q.Names, func(name string) bool { return !u.allows(ctx, attributes(user, "get", k, "", name)) })
 	}
-	return fromLeader(ctx, c, capacityPath, q, c.capacity)
+	return u.askCapacity(ctx, q)
 }
 
-func (c *Core) capacity(ctx context.Context, q capacityQuery) (adminapi.Capacity, error) {
+func (u *Units) capacity(ctx context.Context, q capacityQuery) (adminapi.Capacity, error) {
 	capacity := adminapi.Capacity{Machines: map[string][]adminapi.Share{}}
-	_, s := c.machines(q.Resource)
+	_, s := u.Machines(q.Resource)
 	if s == nil {
 		return capacity, nil
 	}
@@ -60,24 +59,6 @@ func (c *Core) capacity(ctx context.Context, q capacityQuery) (adminapi.Capacity
 		capacity.Total = sharesOf(slices.DeleteFunc(slices.Clone(snapshot.Targets), isClosed)...)
 	}
 	return capacity, nil
-}
-
-// machines returns the kind with a resource name, and the scheduler that places units on its objects, or nil.
-func (c *Core) machines(resource string) (*kind.Kind, *scheduler.Scheduler) {
-	t := c.term.Load()
-	for _, a := range c.cfg.Agents {
-		if s := t.pools[resource]; s != nil && a.Kind.String() == resource {
-			return a.Kind, s
-		}
-	}
-	k := c.cfg.Scheduler.Workload.Targets
-	if k == nil {
-		k = kind.Node.Kind()
-	}
-	if k.String() != resource {
-		return nil, nil
-	}
-	return k, t.Scheduler
 }
 
 // sharesOf adds up each resource that some of the targets offer.

@@ -1,4 +1,4 @@
-package plane
+package adminserver
 
 import (
 	"cmp"
@@ -7,17 +7,19 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
+	"github.com/keelson-dev/keelson/internal/plane/diagnosis"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
@@ -25,32 +27,45 @@ import (
 // maxNamedChecks bounds the authorizations of single objects in one request. Further problems count as hidden.
 const maxNamedChecks = 500
 
+// ownersTimeout bounds the reads that pass the problems of objects on to their owners.
+const ownersTimeout = 5 * time.Second
+
+// Problems serves the list of problems, reduced to what each user may see.
+type Problems struct {
+	Diagnosis *diagnosis.Service
+	Client    client.Client
+	Served    func() *kind.Set
+
+	*guard
+}
+
 // serveProblems serves every authenticated user.
-func (c *Core) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+func (h *Problems) serveProblems(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
 	ctx, values := audit.With(r.Context(), nil), r.URL.Query() // no single decision describes the request
 	object := adminapi.ProblemObject{Resource: values.Get("resource"), Namespace: values.Get("namespace"), Name: values.Get("name")}
 	if object != (adminapi.ProblemObject{}) && object.Resource == "" {
 		return nil, fmt.Errorf("%w: namespace is %q and name is %q: want a resource with them", clusterpki.ErrInvalid,
 			object.Namespace, object.Name)
 	}
-	if private.Of(c.Server).Quorum().Err() != nil { // it may have missed revocations, so reveal no more than any other response
-		lost := problems.WithoutQuorum(problems.Facts{}, c.outages.since(), c.outages.hasLasted())
+	if lost, ok := h.Diagnosis.OutOfTouch(); ok { // it may have missed revocations, so reveal no more than any other response
 		list := problems.Query{Object: object}.Select(lost, nil)
 		list.Incomplete = "this member has no quorum"
 		return list, nil
 	}
-	v := c.newViewer(user)
-	v.seesCluster = c.allows(ctx, authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})
+
+	v := h.newViewer(user)
+	v.seesCluster = h.allows(ctx, authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath})
 	if values.Has("refresh") && !v.seesCluster {
 		message := fmt.Sprintf("user %q may not use the parameter refresh: that takes the verb get on %s", user.Name, adminapi.StatusPath)
-		return nil, refusal(http.StatusForbidden, "Forbidden", message)
+		return nil, adminapi.Refusal(http.StatusForbidden, "Forbidden", message)
 	}
 	if object.Resource != "" && !v.sees(ctx, object) { // a count would reveal information about an object that the user cannot read
 		list := problems.Query{}.Select(nil, nil)
 		list.Incomplete = "you may not read that object"
 		return list, nil
 	}
-	read := c.listProblems
+
+	read := h.Diagnosis.List
 	if values.Has("inherited") {
 		read = v.listWithInherited
 	}
@@ -74,27 +89,27 @@ func qualifiesList(p adminapi.Problem) bool {
 
 // viewer decides which problems a user sees in one request.
 type viewer struct {
-	core        *Core
+	routes      *Problems
 	user        authn.User
 	seesCluster bool
 	decisions   map[adminapi.ProblemObject]bool // a key without a name stands for all objects of a resource in a namespace
 	named       int
 }
 
-func (c *Core) newViewer(user authn.User) *viewer {
-	return &viewer{core: c, user: user, decisions: map[adminapi.ProblemObject]bool{}}
+func (h *Problems) newViewer(user authn.User) *viewer {
+	return &viewer{routes: h, user: user, decisions: map[adminapi.ProblemObject]bool{}}
 }
 
-// listWithInherited is listProblems with the fields Inherited and Incomplete. Only those are already limited to what the user sees.
+// listWithInherited is diagnosis.Service.List with the fields Inherited and Incomplete. Only those are already limited to what the
+// user sees.
 func (v *viewer) listWithInherited(ctx context.Context, q problems.Query) (adminapi.ProblemList, error) {
-	c := v.core
-	whole, err := c.listProblems(ctx, problems.Query{Refresh: q.Refresh, Whole: true, Namespace: q.Object.Namespace})
+	whole, err := v.routes.Diagnosis.List(ctx, problems.Query{Refresh: q.Refresh, Whole: true, Namespace: q.Object.Namespace})
 	if err != nil {
 		return adminapi.ProblemList{}, err
 	}
 	list := q.Select(whole.Current, whole.Ended)
 	if whole.Omitted != (adminapi.ProblemCount{}) { // the list is that of a member of release 896201d6
-		if list, err = c.listProblems(ctx, q); err != nil {
+		if list, err = v.routes.Diagnosis.List(ctx, q); err != nil {
 			return list, err
 		}
 		list.Incomplete = "the member that runs the controllers has an earlier release, and lists only some of the problems"
@@ -103,12 +118,12 @@ func (v *viewer) listWithInherited(ctx context.Context, q problems.Query) (admin
 		list.Incomplete = whole.Current[at].Message
 	}
 
-	reading, cancel := context.WithTimeout(ctx, listTimeout)
+	reading, cancel := context.WithTimeout(ctx, ownersTimeout)
 	defer cancel()
-	owners := problems.NewOwners(c.As("apiserver"), c.Server.Kinds().Resources())
+	owners := problems.NewOwners(v.routes.Client, v.routes.Served().Resources())
 	sees := func(o adminapi.ProblemObject) bool { return v.sees(ctx, o) }
 	if list.Inherited, err = owners.Inherit(reading, q, whole.Current, sees); err != nil {
-		c.log.Debug("cannot read the owners of an object that has a problem", zap.Error(err)) // it may name what the user cannot read
+		v.routes.log.Debug("cannot read the owners of an object that has a problem", zap.Error(err)) // it may name what the user cannot read
 		list.Incomplete = cmp.Or(list.Incomplete, "the owners of some objects cannot be read")
 	}
 	list.Inherited = v.redact(ctx, list.Inherited)
@@ -144,10 +159,10 @@ func (v *viewer) mayGet(ctx context.Context, o adminapi.ProblemObject) bool {
 	}
 	a := authz.Attributes{User: v.user, Verb: "get", Version: "*", Namespace: o.Namespace, Name: o.Name}
 	a.Resource, a.Group, _ = strings.Cut(o.Resource, ".")
-	v.decisions[o] = v.core.allows(ctx, a)
+	v.decisions[o] = v.routes.allows(ctx, a)
 	if !v.decisions[o] && o.Name == "" { // a list returns whole objects too
 		a.Verb = "list"
-		v.decisions[o] = v.core.allows(ctx, a)
+		v.decisions[o] = v.routes.allows(ctx, a)
 	}
 	return v.decisions[o]
 }

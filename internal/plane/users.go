@@ -34,7 +34,7 @@ func (c *Core) requireKnown(ctx context.Context, user string) error {
 		return err
 	}
 	if name, joined := strings.CutPrefix(user, gatewayapi.UserPrefix); joined {
-		if r, err := c.gatewayRecord(ctx, name); err != nil || r.State != "" {
+		if r, err := c.gateways.Record(ctx, name); err != nil || r.State != "" {
 			return err
 		}
 		return unknownUser(user, fmt.Sprintf("no gateway is named %q, so check the spelling", name))

@@ -1,0 +1,97 @@
+package adminserver
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"net/http"
+	"strconv"
+
+	"go.uber.org/zap"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/plane/backup"
+	"github.com/keelson-dev/keelson/internal/plane/keyrotation"
+)
+
+// Storage serves backups, and the rotation of the keys that encrypt the store.
+type Storage struct {
+	Backup     func(context.Context, io.Writer, backup.Options) error
+	SaveBackup func(context.Context) (backup.Stored, error)
+	Schedule   *backup.Schedule // nil without a storage for backups
+	Keys       *keyrotation.Rotator
+
+	*guard
+}
+
+// serveBackup sends a new backup.
+func (s *Storage) serveBackup(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	var request adminapi.BackupRequest
+	if err := decodeStrictly(w, r, &request); err != nil {
+		return nil, err
+	}
+	s.record(r, user, "began to download a backup", "encrypted", strconv.FormatBool(request.Passphrase != ""))
+	body := &backupResponse{w: w}
+	err := s.Backup(r.Context(), body, backup.Options{Passphrase: request.Passphrase})
+	if err != nil && body.begun {
+		s.log.Warn("the download of a backup has failed", zap.Error(err))
+		panic(http.ErrAbortHandler) // the client must not mistake a partial backup for a complete one
+	}
+	return nil, err
+}
+
+// backupResponse begins a response with its first byte, so that an earlier error is still sent as a Status.
+type backupResponse struct {
+	w     http.ResponseWriter
+	begun bool
+}
+
+func (b *backupResponse) Write(p []byte) (int, error) {
+	if !b.begun {
+		b.begun = true
+		b.w.Header().Set("Content-Type", "application/octet-stream")
+		b.w.Header().Set("Cache-Control", "no-store")
+	}
+	return b.w.Write(p)
+}
+
+// serveStoredBackups lists the storage of Config.Backups, adds a backup to it, or deletes one.
+func (s *Storage) serveStoredBackups(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	ctx, schedule := r.Context(), s.Schedule
+	switch {
+	case schedule == nil:
+		return nil, adminapi.Refusal(http.StatusConflict, metav1.StatusReasonConflict, "this control plane has no storage for backups")
+	case r.Method == http.MethodGet:
+		state, err := schedule.Inspect(ctx)
+		return adminapi.BackupList[backup.Stored]{Items: append([]backup.Stored{}, state.All...), Lineage: state.Lineage}, err
+	case r.Method == http.MethodDelete:
+		name := r.URL.Query().Get("name")
+		if err := schedule.Delete(ctx, name); errors.Is(err, fs.ErrNotExist) {
+			return nil, adminapi.Refusal(http.StatusNotFound, metav1.StatusReasonNotFound, err.Error())
+		} else if err != nil {
+			return nil, err
+		}
+		s.record(r, user, "deleted a backup", "backup", name)
+		return success(), nil
+	}
+	saved, err := s.SaveBackup(ctx)
+	if err == nil {
+		s.record(r, user, "saved a backup", "backup", saved.Name)
+	}
+	return saved, err
+}
+
+// serveKeyRotation begins a rotation, or reports on the latest.
+func (s *Storage) serveKeyRotation(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	if r.Method == http.MethodPost {
+		name, err := s.Keys.Begin(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		s.record(r, user, "began to rotate the encryption keys", "rotation", name)
+	}
+	return s.Keys.Status(r.Context())
+}
