@@ -23,7 +23,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/certs/trust"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/agents"
@@ -34,7 +33,7 @@ import (
 )
 
 // LeaderLease is the Lease in kube-system by which members elect the one that runs the controllers.
-const LeaderLease = peers.LeaderLease
+const LeaderLease = membership.LeaderLease
 
 // Controller is a built-in controller. Resources are named as by kubectl api-resources -o name.
 type Controller struct {

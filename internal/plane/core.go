@@ -27,9 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/plane/diagnosis"
 	"github.com/keelson-dev/keelson/internal/plane/gatewayregistry"
-	"github.com/keelson-dev/keelson/internal/plane/keyrotation"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
 	"github.com/keelson-dev/keelson/internal/plane/storagequota"
 	"github.com/keelson-dev/keelson/internal/plane/systemobjects"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -87,10 +85,10 @@ type Core struct {
 	eventTTL    time.Duration      // the API server's, which Config.APIServer may have changed
 
 	// Set by newServices.
-	peers     *peers.Link
+	peers     *membership.Link
 	gateways  *gatewayregistry.Registry
 	diagnosis *diagnosis.Service
-	keys      *keyrotation.Rotator
+	keys      *keyRotator
 	admin     *adminserver.Server
 
 	started atomic.Bool

@@ -7,8 +7,8 @@
 // steps are for Run's goroutine. All other methods are safe for concurrent use, and those without a comment are documented by the methods
 // of the same name in package controlplane.
 //
-// A feature with state is a type in a package below this one, and never sees Core. services.go connects those that serve requests:
-// adminserver, diagnosis, gatewayregistry and keyrotation, which reach the other members through peers.
+// A new feature is a type that owns its state and does not see Core. services.go connects those that serve requests, in the packages
+// adminserver, diagnosis and gatewayregistry. They reach the other members through a membership.Link.
 //
 // Nothing here may import packages that only pods need.
 package plane

@@ -13,8 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/plane/adminserver"
 	"github.com/keelson-dev/keelson/internal/plane/diagnosis"
 	"github.com/keelson-dev/keelson/internal/plane/gatewayregistry"
-	"github.com/keelson-dev/keelson/internal/plane/keyrotation"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/gateways"
@@ -28,8 +27,8 @@ func (c *Core) newServices() {
 		t := c.term.Load()
 		return t != nil && c.leads(t)
 	}
-	c.peers = &peers.Link{Name: c.Store.Name, Leads: leads, Client: self, Tunnels: c.Tunnels}
-	c.keys = &keyrotation.Rotator{Store: c.Store, Dir: c.Dir, Keys: c.cfg.Keys, Logger: c.log}
+	c.peers = &membership.Link{Name: c.Store.Name, Leads: leads, Client: self, Tunnels: c.Tunnels}
+	c.keys = &keyRotator{Store: c.Store, Dir: c.Dir, Keys: c.cfg.Keys, Logger: c.log}
 
 	c.gateways = gatewayregistry.New(c.peers, gatewayregistry.Config{
 		Agents: c.cfg.Agents, Client: self, Credentials: c.Credentials, Evidence: &c.agents.Evidence,

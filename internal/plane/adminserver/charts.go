@@ -7,7 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 )
 
 // chartsQuery selects the units that charts count. Members of different releases exchange it.
@@ -31,7 +31,7 @@ func (u *Units) serveCharts(_ http.ResponseWriter, r *http.Request, user authn.U
 		return adminapi.Charts{}, nil
 	}
 	charts, err := u.askCharts(r.Context(), q)
-	if errors.Is(err, peers.ErrNotServed) { // an earlier release keeps no charts
+	if errors.Is(err, membership.ErrNotServed) { // an earlier release keeps no charts
 		return adminapi.Charts{}, nil
 	}
 	return charts, err

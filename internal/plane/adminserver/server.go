@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
 
@@ -48,7 +48,7 @@ type Server struct {
 }
 
 // New creates a Server, and registers the paths that only the leader can serve with link.
-func New(link *peers.Link, cfg Config) *Server {
+func New(link *membership.Link, cfg Config) *Server {
 	g := &guard{authorize: cfg.Authorize, log: cfg.Logger}
 	cfg.Status.guard, cfg.Problems.guard, cfg.Units.guard, cfg.Gateways.guard = g, g, g, g
 	cfg.Joining.guard, cfg.Certificates.guard, cfg.Members.guard, cfg.Storage.guard = g, g, g, g

@@ -14,15 +14,20 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/backup"
-	"github.com/keelson-dev/keelson/internal/plane/keyrotation"
 )
+
+// KeyRotator replaces the keys that encrypt the stores of all members.
+type KeyRotator interface {
+	Begin(context.Context) (name string, _ error)
+	Status(context.Context) (adminapi.KeyRotation, error)
+}
 
 // Storage serves backups, and the rotation of the keys that encrypt the store.
 type Storage struct {
 	Backup     func(context.Context, io.Writer, backup.Options) error
 	SaveBackup func(context.Context) (backup.Stored, error)
 	Schedule   *backup.Schedule // nil without a storage for backups
-	Keys       *keyrotation.Rotator
+	Keys       KeyRotator
 
 	*guard
 }

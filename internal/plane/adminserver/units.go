@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/gatewayregistry"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/unit/agents"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -57,7 +57,7 @@ type Units struct {
 	askCharts      func(context.Context, chartsQuery) (adminapi.Charts, error)
 }
 
-func (u *Units) connect(link *peers.Link, problems *Problems) {
+func (u *Units) connect(link *membership.Link, problems *Problems) {
 	u.problems, u.leads = problems, link.Leads
 	u.askExplanation = link.OnLeader(explainPath, u.explanation)
 	u.askCapacity = link.OnLeader(capacityPath, u.capacity)

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -82,7 +81,7 @@ func (s *Service) eventTarget(o adminapi.ProblemObject) kind.Instance {
 	k, served := kind.Lease.Kind(), s.cfg.Served().Resources()
 	at := slices.IndexFunc(served, func(each *kind.Kind) bool { return each.String() == o.Resource })
 	if at < 0 || o.Resource == problems.MemberResource {
-		o.Namespace, o.Name = "kube-system", peers.LeaderLease
+		o.Namespace, o.Name = "kube-system", membership.LeaderLease
 	} else {
 		k = served[at].Stored()
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -30,7 +30,7 @@ func (s *Service) List(ctx context.Context, q problems.Query) (adminapi.ProblemL
 				return list, nil
 			}
 		}
-		givesUp := errors.Is(err, peers.ErrNotServed) || s.outages.hasLasted() || time.Now().After(deadline)
+		givesUp := errors.Is(err, membership.ErrNotServed) || s.outages.hasLasted() || time.Now().After(deadline)
 		if givesUp || !rungroup.Sleep(ctx, 50*time.Millisecond) {
 			break
 		}
@@ -49,7 +49,7 @@ func (s *Service) judgeAlone(ctx context.Context, reason error) []adminapi.Probl
 	switch {
 	case !s.hasQuorum() || !problems.HasQuorum(facts.Members):
 		return problems.WithoutQuorum(facts, s.outages.since(), s.outages.hasLasted())
-	case errors.Is(reason, peers.ErrNotServed):
+	case errors.Is(reason, membership.ErrNotServed):
 		return s.survey(ctx, facts)
 	}
 	return append([]adminapi.Problem{problems.Unreachable(reason)}, s.survey(ctx, facts)...)

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/plane/gatewayregistry"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/internal/unit/agents"
 	"github.com/keelson-dev/keelson/internal/unit/agents/enrollment"
@@ -60,13 +60,13 @@ type Config struct {
 // Service is one member's access to the list of problems. It is safe for concurrent use.
 type Service struct {
 	cfg      Config
-	peers    *peers.Link
+	peers    *membership.Link
 	outages  outages
 	surveyed lastSurvey
 }
 
 // New creates a Service, and registers its paths with link.
-func New(link *peers.Link, cfg Config) *Service {
+func New(link *membership.Link, cfg Config) *Service {
 	s := &Service{cfg: cfg, peers: link}
 	link.Handle(reportPath, func(context.Context, struct{}) (problems.Report, error) { return s.report(s.ownHealth()), nil })
 	link.Handle(listPath, func(ctx context.Context, q problems.Query) (adminapi.ProblemList, error) {

@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/unit/agents"
 	"github.com/keelson-dev/keelson/internal/unit/evidence"
 	"github.com/keelson-dev/keelson/internal/unit/gateways"
@@ -44,7 +44,7 @@ type Registry struct {
 }
 
 // New creates a Registry, and registers its path with link.
-func New(link *peers.Link, cfg Config) *Registry {
+func New(link *membership.Link, cfg Config) *Registry {
 	g := &Registry{cfg: cfg, leads: link.Leads, setsOf: map[*kind.Kind]*kind.Kind{}}
 	for _, pool := range cfg.Agents {
 		for _, units := range pool.Runs {

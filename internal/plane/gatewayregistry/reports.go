@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
-	"github.com/keelson-dev/keelson/internal/plane/peers"
+	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
@@ -58,7 +58,7 @@ func (g *Registry) Accept(ctx context.Context, user authn.User, body []byte) err
 	}
 	_, err := g.forward(ctx, received)
 	switch {
-	case errors.Is(err, peers.ErrNotServed):
+	case errors.Is(err, membership.ErrNotServed):
 		message := "the member that runs the controllers takes no reports: upgrade it"
 		return adminapi.Refusal(http.StatusNotFound, metav1.StatusReasonNotFound, message)
 	case err != nil: // a gateway that has joined then reports to another member, which may have a connection to the controllers

@@ -1,4 +1,4 @@
-package peers
+package membership
 
 import (
 	"context"
@@ -24,7 +24,14 @@ const leaderTimeout = 5 * time.Second
 // ErrNotServed means that another member does not serve a path, usually because it runs an earlier release.
 var ErrNotServed = errors.New("the other member does not serve this request")
 
-// Link is one member's end of the requests. Register all paths before it serves; from then on it is safe for concurrent use.
+// Link carries the requests that members send to each other, over the connections of their stores. Each feature registers its own paths,
+// before the Link serves; from then on it is safe for concurrent use. Members of different releases exchange the queries and responses, so
+// keep their JSON.
+//
+// The leader, here, is the member that runs the controllers. It alone has their state, so the others pass such requests on to it.
+//
+// The store authenticates the members. A Link authorizes nothing: the member that a user has reached does that, since members can have
+// different authorizers.
 type Link struct {
 	Name    func() string // this member's
 	Leads   func() bool   // whether this member runs the controllers

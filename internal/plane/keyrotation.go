@@ -1,4 +1,4 @@
-package keyrotation
+package plane
 
 import (
 	"cmp"
@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
+// Each member has its own encryption key, so a rotation is a request in the store. A member that is down handles it when it returns.
 const (
 	keyRequestKey = "/keelson/key-rotation/request"  // its value names the rotation, and the keys that it creates
 	keyResultKeys = "/keelson/key-rotation/results/" // followed by a member's name; the value is a keyResult
@@ -30,8 +31,8 @@ type keyResult struct {
 	Error    string `json:"error,omitempty"`
 }
 
-// Rotator is one member's part in rotations. It is safe for concurrent use.
-type Rotator struct {
+// keyRotator is one member's part in rotations. It is safe for concurrent use.
+type keyRotator struct {
 	Store  *store.Store
 	Dir    string        // the data directory; empty without one
 	Keys   store.Keyring // the application's; nil for the key file in Dir
@@ -39,7 +40,7 @@ type Rotator struct {
 }
 
 // Begin requests a rotation on all members, and returns its name.
-func (r *Rotator) Begin(ctx context.Context) (string, error) {
+func (r *keyRotator) Begin(ctx context.Context) (string, error) {
 	if r.Dir == "" {
 		return "", fmt.Errorf("%w: this control plane keeps its data in memory, and so has no encryption key", clusterpki.ErrNotNow)
 	}
@@ -51,7 +52,7 @@ func (r *Rotator) Begin(ctx context.Context) (string, error) {
 }
 
 // Status reports how far each member has got with the latest rotation.
-func (r *Rotator) Status(ctx context.Context) (rotation adminapi.KeyRotation, _ error) {
+func (r *keyRotator) Status(ctx context.Context) (rotation adminapi.KeyRotation, _ error) {
 	status, err := r.Store.Status(ctx)
 	if err != nil {
 		return adminapi.KeyRotation{}, err
@@ -72,7 +73,7 @@ func (r *Rotator) Status(ctx context.Context) (rotation adminapi.KeyRotation, _ 
 }
 
 // keyRotationOf returns the latest request and a member's latest result. Either is zero if there is none.
-func (r *Rotator) keyRotationOf(ctx context.Context, member string) (request store.KV, result keyResult, err error) {
+func (r *keyRotator) keyRotationOf(ctx context.Context, member string) (request store.KV, result keyResult, err error) {
 	if request, _, err = r.Store.Get(ctx, []byte(keyRequestKey)); err != nil {
 		return request, result, err
 	}
@@ -82,7 +83,7 @@ func (r *Rotator) keyRotationOf(ctx context.Context, member string) (request sto
 }
 
 // Run rotates this member's key whenever that is requested, until ctx is canceled. It needs a Dir.
-func (r *Rotator) Run(ctx context.Context) error {
+func (r *keyRotator) Run(ctx context.Context) error {
 	client.Follow(ctx, func(ctx context.Context) error {
 		w, err := r.Store.Watch(ctx, store.WatchRequest{Key: []byte(keyRequestKey)})
 		if err != nil {
@@ -102,7 +103,7 @@ func (r *Rotator) Run(ctx context.Context) error {
 }
 
 // rotateKeyIfRequested records a failure instead of retrying it, since each attempt rewrites the whole store.
-func (r *Rotator) rotateKeyIfRequested(ctx context.Context) error {
+func (r *keyRotator) rotateKeyIfRequested(ctx context.Context) error {
 	request, result, err := r.keyRotationOf(ctx, r.memberName())
 	if err != nil || result.Rotation == string(request.Value) || len(request.Value) == 0 {
 		return err
@@ -123,7 +124,7 @@ func (r *Rotator) rotateKeyIfRequested(ctx context.Context) error {
 }
 
 // rotateKey returns the name of the key that this member's files have afterwards.
-func (r *Rotator) rotateKey(ctx context.Context, name string) (string, error) {
+func (r *keyRotator) rotateKey(ctx context.Context, name string) (string, error) {
 	if r.Keys == nil {
 		return name, clusterpki.RotateStoreKey(ctx, r.Store, filepath.Join(r.Dir, backup.KeysFile), name)
 	}
@@ -134,4 +135,4 @@ func (r *Rotator) rotateKey(ctx context.Context, name string) (string, error) {
 	return current.ID, r.Store.Reencrypt(ctx)
 }
 
-func (r *Rotator) memberName() string { return cmp.Or(r.Store.Name(), store.FirstMember) }
+func (r *keyRotator) memberName() string { return cmp.Or(r.Store.Name(), store.FirstMember) }
