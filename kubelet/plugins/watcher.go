@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -71,23 +72,29 @@ func (w *Watcher) Handle(kind string, h Handler) { w.handlers[kind] = h }
 // Scan registers the plugins of new sockets and deregisters the plugins whose sockets are gone. A socket that does not
 // respond is retried by the next scan.
 func (w *Watcher) Scan(ctx context.Context) error {
+	// Scans take turns. Unlike a mutex, the channel lets a caller give up while another scan waits for a slow plugin.
 	select {
 	case <-w.turn:
 		defer func() { w.turn <- struct{}{} }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	files, err := os.ReadDir(w.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("plugins: %w", err)
 	}
-	there := map[string]bool{}
+
+	// New sockets are registered before old ones are dropped, so that a plugin that moves to another socket stays registered.
+	before, present := w.registered(), map[string]bool{}
 	for _, f := range files {
 		info, err := f.Info()
 		if err != nil || info.Mode()&fs.ModeSocket == 0 || strings.HasPrefix(f.Name(), ".") {
 			continue
 		}
-		there[f.Name()] = true
+		present[f.Name()] = true
+
+		// A plugin that restarts recreates its socket under the same name, which only the modification time shows.
 		known := w.sockets[f.Name()]
 		if known != nil && known.failed == "" && known.modified.Equal(info.ModTime()) {
 			continue
@@ -101,21 +108,31 @@ func (w *Watcher) Scan(ctx context.Context) error {
 		}
 		w.sockets[f.Name()] = now
 	}
-	for name, s := range w.sockets {
-		if there[name] {
-			continue
-		}
-		delete(w.sockets, name)
-		again := false // under another socket, as during an update
-		for _, other := range w.sockets {
-			again = again || (other.kind == s.kind && other.plugin == s.plugin)
-		}
-		if s.plugin != "" && !again {
-			w.handlers[s.kind].Leave(s.plugin)
-			w.log.Info("a plugin has left", zap.String("type", s.kind), zap.String("plugin", s.plugin))
+
+	maps.DeleteFunc(w.sockets, func(name string, _ *socket) bool { return !present[name] })
+
+	// A plugin leaves with its last socket, whether that was removed or replaced.
+	after := w.registered()
+	for p := range before {
+		if !after[p] {
+			w.handlers[p.kind].Leave(p.name)
+			w.log.Info("a plugin has left", zap.String("type", p.kind), zap.String("plugin", p.name))
 		}
 	}
 	return nil
+}
+
+type pluginID struct{ kind, name string }
+
+// registered returns the plugins that have at least one socket.
+func (w *Watcher) registered() map[pluginID]bool {
+	plugins := map[pluginID]bool{}
+	for _, s := range w.sockets {
+		if s.plugin != "" {
+			plugins[pluginID{s.kind, s.plugin}] = true
+		}
+	}
+	return plugins
 }
 
 // register queries the plugin behind a socket, and reports the result of the registration to it.
