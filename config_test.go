@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/authn/serviceaccount"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
@@ -97,4 +98,11 @@ func TestEmbeddedControlPlaneRunsTheCluster(t *testing.T) {
 	require.ErrorIs(t, cluster.Run(ctx), ErrAlreadyRun)
 	cancel()
 	require.NoError(t, <-ended)
+}
+
+func TestOwnAccountKeysAreNotRotated(t *testing.T) {
+	keys := func(context.Context) ([]serviceaccount.Key, error) { return nil, nil }
+	cluster, err := New(Config{ServiceAccounts: serviceaccount.Config{Keys: keys}})
+	require.NoError(t, err)
+	require.ErrorContains(t, cluster.RotateAccountKey(t.Context(), 1), "the keys come from Config.ServiceAccounts.Keys")
 }
