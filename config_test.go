@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/authn/serviceaccount"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
-	"github.com/keelson-dev/keelson/internal/plane/clustertest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
@@ -85,6 +85,24 @@ func TestMachineAddresses(t *testing.T) {
 	require.NotContains(t, clusterpki.ServerHosts("127.0.0.1:6443", nil), hostnet.IP().String())
 }
 
-func TestEverySharedConfigFieldArrives(t *testing.T) {
-	clustertest.RequireFieldsArrive(t, coreConfig)
+// A function that takes a ControlPlane must not start half of a cluster.
+func TestEmbeddedControlPlaneRunsTheCluster(t *testing.T) {
+	cluster, err := New(Config{DNS: "127.0.0.1:0"})
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- cluster.ControlPlane.Run(ctx) }()
+
+	_, err = cluster.DNSAddr(ctx)
+	require.NoError(t, err)
+	require.ErrorIs(t, cluster.Run(ctx), ErrAlreadyRun)
+	cancel()
+	require.NoError(t, <-ended)
+}
+
+func TestOwnAccountKeysAreNotRotated(t *testing.T) {
+	keys := func(context.Context) ([]serviceaccount.Key, error) { return nil, nil }
+	cluster, err := New(Config{ServiceAccounts: serviceaccount.Config{Keys: keys}})
+	require.NoError(t, err)
+	require.ErrorContains(t, cluster.RotateAccountKey(t.Context(), 1), "the keys come from Config.ServiceAccounts.Keys")
 }
