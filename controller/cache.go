@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/collection/ordered"
+	"github.com/keelson-dev/keelson/internal/conn/resume"
 )
 
 // cache holds objects by key and by index, and what handlers have not been told yet. The informer's stream fills it. In the server's process
@@ -18,11 +19,14 @@ type cache struct {
 	check func(client.Event) (revision int64, err error) // what is wrong with an event
 	wake  chan struct{}                                  // holds a token when there may be something to tell
 
+	indexing sync.Mutex // taken before mu; keeps indices as it is while replace works without mu
+
 	mu       sync.RWMutex
 	objects  ordered.Tree[entry]
 	indices  map[string]*index
 	revision int64 // everything up to here is in objects
-	complete bool  // it was filled once
+	position resume.Position
+	complete bool // it was filled once
 	count    uint64
 	untold   []change
 	since    time.Time // there are some
@@ -76,12 +80,24 @@ func newCache(check func(client.Event) (int64, error)) *cache {
 // change is one object's change; old is nil for a new object, new for a deleted one.
 type change struct{ old, new kind.Instance }
 
+// addIndex adds an index of the objects that there are, unless the name is taken.
 func (c *cache) addIndex(name string, values func(kind.Instance) []string) {
+	c.indexing.Lock()
+	defer c.indexing.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, ok := c.indices[name]; !ok {
-		c.indices[name] = &index{values, ordered.New(16, entryLess)}
+	if _, ok := c.indices[name]; ok {
+		return
 	}
+
+	ix := &index{values: values, entries: ordered.New(16, entryLess)}
+	ordered.Ascend(c.objects, func(e entry) bool {
+		for _, value := range values(e.obj) {
+			ix.entries.ReplaceOrInsert(entry{value: value, key: e.key, obj: e.obj})
+		}
+		return true
+	})
+	c.indices[name] = ix
 }
 
 // indexFunc returns the function of an index, or nil if there is no such index.
@@ -199,7 +215,7 @@ type indexEntry struct {
 
 func (c *cache) edit(key Key, old, obj kind.Instance) edit {
 	e := edit{key: key, obj: obj}
-	for _, ix := range c.indices { // fixed since Run began
+	for _, ix := range c.indices {
 		if old != nil {
 			for _, v := range ix.values(old) {
 				e.del = append(e.del, indexEntry{ix, entry{value: v, key: key}})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/backoff"
 )
 
 // LeaderElection has managers of several processes agree on one that runs the controllers, by a Lease object
@@ -96,7 +97,7 @@ const (
 
 // acquire waits until this process holds the lease; the error is ctx's.
 func (e *election) acquire(ctx context.Context) error {
-	jitter := backoff{base: e.cfg.RetryPeriod, max: e.cfg.RetryPeriod}
+	jitter := backoff.Exponential{Base: e.cfg.RetryPeriod, Max: e.cfg.RetryPeriod}
 	var failures int // consecutive ones
 	var reported time.Time
 	for {
@@ -121,7 +122,7 @@ func (e *election) acquire(ctx context.Context) error {
 			reported = time.Now()
 			e.logger.Warn("leader election keeps failing, so no controller runs", zap.Error(err))
 		}
-		wait := e.cfg.RetryPeriod/2 + jitter.next()
+		wait := e.cfg.RetryPeriod/2 + jitter.Next()
 		if held && failures >= electionFailures { // each attempt renews the lease, which would keep it from the others forever
 			wait += 2 * e.cfg.LeaseDuration
 		}

@@ -2,34 +2,18 @@ package controller
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
+	"github.com/keelson-dev/keelson/internal/conn/resume"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
-	"github.com/keelson-dev/keelson/internal/seeded"
-)
-
-const (
-	informerBaseDelay = 50 * time.Millisecond
-	informerMaxDelay  = 30 * time.Second
-	steadyStream      = 10 * time.Second // a stream that lasted this long was no failure: the next retry is quick again
-
-	// A watch over the network is renewed after between once and twice leastWatch, as client-go does, so that none stays deaf permanently.
-	leastWatch = 5 * time.Minute
-	watchGrace = 30 * time.Second // how long the server may be late in ending it
-	// unavailableDelay bounds the pause after a 503 that ended a stream, or that came from a server in this process.
-	unavailableDelay = time.Second
 )
 
 // informer is Informer without its type. Two goroutines run it: one follows the stream, the other calls handlers, so that a slow handler, or
@@ -173,67 +157,38 @@ func (i *informer) tell(handlers []func(old, new kind.Instance)) []func(old, new
 // follow keeps a stream open until ctx ends. It continues where the last one ended while the server has that history.
 func (i *informer) follow(ctx context.Context) {
 	defer i.resetAttempts()
-	retry := backoff{base: informerBaseDelay, max: informerMaxDelay}
-	anew := true         // there is nothing to continue
-	stuckAt := int64(-1) // the revision at which the last stream failed for a reason that may recur
+	attempts := resume.NewAttempts(i.client, i.inProcess())
 	for ctx.Err() == nil {
-		began, reconnected := time.Now(), nextReconnect(i.client)
+		began := time.Now()
 		hang := i.beginAttempt()
-		opened, err := i.stream(ctx, anew)
+		opened, err := i.stream(ctx, attempts)
 		hang.Stop()
 		if ctx.Err() != nil {
 			return
 		}
+
 		i.endAttempt(began, err)
 		absent := i.showEmpty(opened, err)
 		i.logTrouble()
-		anew = anew && !opened || expired(err) || errors.Is(err, errUnusable) || absent
-		if opened {
-			// An event that cannot be decoded or converted fails every stream that resumes before it. Only a list gets past it.
-			was := stuckAt
-			stuckAt = -1
-			if !transient(err) {
-				stuckAt = i.cache.revisionNow()
-				anew = anew || stuckAt == was
-			}
-		}
-		if time.Since(began) >= steadyStream {
-			retry.reset()
-		}
-		first := retry.failures == 0
-		delay := retry.next()
-		if apierrors.IsServiceUnavailable(err) && (opened || i.inProcess()) {
-			delay = min(delay, unavailableDelay)
-		}
-		if first && opened && (expired(err) || errors.Is(err, io.EOF)) {
-			continue // the server ended it in order, and is there
-		}
+		delay := attempts.End(opened, i.cache.revisionNow(), err)
+		attempts.MustList = attempts.MustList || absent
+
 		switch {
-		case retry.failures == 5 && !absent:
+		case delay == 0: // the server ended it in order
+		case attempts.Failures() == 5 && !absent:
 			i.logger.Warn("informer cannot follow its kind, keeps trying", zap.Error(err), zap.Duration("retry", delay))
 		default:
 			i.logger.Debug("informer stream ended", zap.Error(err), zap.Duration("retry", delay))
 		}
-		retry.wait(ctx, delay, reconnected)
+		attempts.Wait(ctx, delay)
 	}
 }
 
 // stream follows one stream to its end. opened reports whether there was one.
-func (i *informer) stream(ctx context.Context, anew bool) (opened bool, err error) {
-	ctx, cancel := context.WithCancel(ctx)
+func (i *informer) stream(ctx context.Context, attempts *resume.Attempts) (opened bool, err error) {
+	ctx, timeout, cancel := attempts.Begin(ctx)
 	defer cancel()
-	var timeout *int64
-	if !i.inProcess() {
-		least := leastWatch
-		if c, ok := i.client.(quietClient); ok {
-			least = c.StretchWatch(least)
-		}
-		lasts := (least + seeded.Jitter(least)).Truncate(time.Second)
-		timeout = new(int64(lasts / time.Second))
-		ctx, cancel = context.WithTimeout(ctx, lasts+watchGrace)
-		defer cancel()
-	}
-	w, err := i.open(ctx, anew, timeout)
+	w, err := i.open(ctx, attempts.MustList, timeout)
 	if err != nil {
 		return false, err
 	}
@@ -265,11 +220,6 @@ func (i *informer) stream(ctx context.Context, anew bool) (opened bool, err erro
 	return true, err
 }
 
-// quietClient is the client of an agent, whose watches last longer if its timeout is long.
-type quietClient interface {
-	StretchWatch(usual time.Duration) time.Duration
-}
-
 // inProcess reports whether the server is in this process, so that there is no connection that could die unnoticed.
 func (i *informer) inProcess() bool {
 	_, ok := i.client.(client.Viewer)
@@ -278,7 +228,7 @@ func (i *informer) inProcess() bool {
 
 // open continues the watch where it ended or fills the cache anew and watches from there. timeout is the watch's, in seconds.
 func (i *informer) open(ctx context.Context, anew bool, timeout *int64) (client.Watcher, error) {
-	if revision := i.cache.revisionNow(); !anew && revision > 0 {
+	if revision := i.cache.resume(); !anew && revision > 0 {
 		req := i.request(client.Watch)
 		req.List.ResourceVersion = client.FormatRevision(revision)
 		req.List.AllowWatchBookmarks, req.List.TimeoutSeconds = true, timeout
@@ -358,11 +308,4 @@ func (i *informer) setWatcher(w client.Watcher) {
 	}
 	close(i.switched)
 	i.switched = make(chan struct{})
-}
-
-func expired(err error) bool { return apierrors.IsResourceExpired(err) || apierrors.IsGone(err) }
-
-// transient reports whether the end of a stream is known to be unrelated to its events.
-func transient(err error) bool {
-	return errors.Is(err, io.EOF) || errors.As(err, new(net.Error)) || apierrors.IsServiceUnavailable(err) || apierrors.IsTooManyRequests(err)
 }

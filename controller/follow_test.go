@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/resume"
 )
 
 // The fake ignores timeoutSeconds, as a dead connection would.
@@ -45,7 +46,7 @@ func TestInProcessInformerResumesSoonAfterAnOutage(t *testing.T) {
 		runs(t, NewInformer(local{f}, kind.ConfigMap, InformerConfig{}))
 		time.Sleep(10 * time.Minute)
 		f.setHook(nil)
-		time.Sleep(unavailableDelay + time.Millisecond)
+		time.Sleep(resume.UnavailableDelay + time.Millisecond)
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		require.Equal(t, 1, f.lists)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/backoff"
+	"github.com/keelson-dev/keelson/internal/conn/resume"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 )
 
@@ -102,14 +104,14 @@ func (i *informer) catchUp(ctx context.Context) error {
 	}
 	var revision int64
 	listed := map[Key]struct{}{}
-	retry := backoff{base: informerBaseDelay, max: informerMaxDelay}
+	retry := backoff.Exponential{Base: resume.BaseDelay, Max: resume.MaxDelay}
 	for {
 		resp, err := i.client.Do(undecodable.Allow(ctx, i.kind), req)
 		if apierrors.IsNotFound(err) && i.absent.Load() {
 			return nil
 		}
 		if err != nil {
-			if refused(err) || !pause(ctx, retry.next()) {
+			if refused(err) || !pause(ctx, retry.Next()) {
 				return fmt.Errorf("ask how far %s is: %w", i.kind, err)
 			}
 			continue

@@ -2,13 +2,13 @@ package controller
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/collection/ordered"
+	"github.com/keelson-dev/keelson/internal/conn/resume"
 )
 
 // polled is a stream that can be read without waiting.
@@ -25,7 +25,7 @@ func (c *cache) pull() error {
 	if live == nil {
 		return c.ended
 	}
-	c.live, c.ended = nil, errUnusable // unless all goes well
+	c.live, c.ended = nil, resume.ErrUnusable // unless all goes well
 	defer func() {
 		if c.live == nil {
 			_ = live.Close() // the informer may wait for it
@@ -35,6 +35,8 @@ func (c *cache) pull() error {
 		e, ok, err := live.Poll(context.Background()) // which does not wait
 		if ok {
 			err = c.takeLocked(e)
+		} else if err == nil {
+			err = c.position.Bookmark(e.Revision)
 		}
 		if err != nil {
 			c.ended = err
@@ -55,22 +57,34 @@ func (c *cache) take(e client.Event) error {
 	return c.takeLocked(e)
 }
 
-// errUnusable says that a stream can't be continued where it ended: the view has to be filled anew.
-var errUnusable = errors.New("the stream makes no sense")
-
 func (c *cache) takeLocked(e client.Event) error {
 	revision, err := c.check(e)
-	switch {
-	case err != nil:
-		return fmt.Errorf("%w: %w", errUnusable, err)
-	case revision < c.revision && e.Type != client.Bookmark:
-		return fmt.Errorf("%w: the server's revision went back from %d to %d", errUnusable, c.revision, revision)
+	if err != nil {
+		return fmt.Errorf("%w: %w", resume.ErrUnusable, err)
 	}
-	if e.Type != client.Bookmark {
+
+	isNew := false
+	if e.Type == client.Bookmark {
+		err = c.position.Bookmark(revision)
+	} else {
+		isNew, err = c.position.Event(string(e.Type), e.Object, revision)
+	}
+	if err != nil {
+		return err
+	}
+
+	if isNew {
 		c.apply(e.Type, e.Object)
 	}
 	c.advance(max(c.revision, revision))
 	return nil
+}
+
+// resume returns the revision after which the next stream has to start.
+func (c *cache) resume() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.position.Resume()
 }
 
 // apply makes one event's change, and notes it for the handlers: nothing for the deletion of what is not there, two changes when another
@@ -93,6 +107,9 @@ func (c *cache) apply(t client.EventType, obj kind.Instance) {
 // replace makes the cache hold exactly objs, notes the difference, deletions first, and follows live if that is not nil. The last known state of
 // what was deleted is the one that the cache had. Only the informer's stream calls it, while there is no live one, so nobody else writes.
 func (c *cache) replace(objs []kind.Instance, revision int64, live polled) {
+	c.indexing.Lock()
+	defer c.indexing.Unlock()
+
 	objs = c.setAsideAll(objs)
 	fresh := make(map[Key]struct{}, len(objs))
 	for _, obj := range objs {
@@ -119,7 +136,7 @@ func (c *cache) replace(objs []kind.Instance, revision int64, live polled) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.commit(edits, out)
-	c.complete, c.live = true, live
+	c.complete, c.live, c.position = true, live, resume.After(revision)
 	c.advance(revision)
 }
 

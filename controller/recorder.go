@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/internal/objectname"
+	"github.com/keelson-dev/keelson/internal/backoff"
 )
 
 const (
@@ -251,13 +252,13 @@ func (r *Recorder) write(ctx context.Context, o occurrence) {
 		}
 		return
 	}
-	retry := backoff{base: 100 * time.Millisecond, max: time.Second}
+	retry := backoff.Exponential{Base: 100 * time.Millisecond, Max: time.Second}
 	for n := 1; ; n++ {
 		err := r.store(ctx, o)
 		if err == nil {
 			return
 		}
-		if refused(err) || n == eventAttempts || !pause(ctx, retry.next()) {
+		if refused(err) || n == eventAttempts || !pause(ctx, retry.Next()) {
 			r.logger.Debug("event not written", zap.Error(err), zap.String("reason", o.reason), zap.String("object", o.about.Kind+" "+o.about.Namespace+"/"+o.about.Name))
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/resume"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/workloop"
 )
@@ -83,9 +84,6 @@ func (m *Manager) noteTrouble() {
 	}
 }
 
-// workingStream is how long a stream must stay open to end an informer's failures. A server may accept every watch and fail it at once.
-const workingStream = time.Second
-
 // attempts is the state of an informer's attempts to open a stream.
 type attempts struct {
 	running  time.Time // the start of the attempt that has yet to open a stream
@@ -97,7 +95,7 @@ type attempts struct {
 }
 
 func (a *attempts) working() bool {
-	return !a.opened.IsZero() && time.Since(a.opened) >= workingStream
+	return !a.opened.IsZero() && time.Since(a.opened) >= resume.WorkingStream
 }
 
 // beginAttempt returns a timer that reports a hang. The caller must stop it.

@@ -50,7 +50,8 @@ func (t Typed[T]) List(ctx context.Context, opts ...Option) (Page[T], error) {
 	return page, nil
 }
 
-// Watch follows changes, after the present state, which comes first as Added events, or from FromRevision.
+// Watch follows changes, after the present state, which comes first as Added events, or from FromRevision. It is one stream;
+// [Typed.ListAndWatch] is typed, and resumes by itself.
 func (t Typed[T]) Watch(ctx context.Context, opts ...Option) (Watcher, error) {
 	return coreOf(t).watch(ctx, opts)
 }
