@@ -58,7 +58,7 @@ func Define[T kind.Instance](t kind.Type[T], reconcile func(ctx context.Context,
 }
 
 // Owns returns a copy of the controller that also reconciles an object when an object of these kinds that it owns changes. Use [Own] to set
-// the owner. To filter the changes, pass the source [Owns] to Define instead.
+// the owner, and [ListOwned] to find the objects. To filter the changes, pass the source [Owns] to Define instead.
 func (d Definition[T]) Owns(kinds ...kind.AnyType) Definition[T] {
 	d.sources = slices.Clip(d.sources)
 	for _, t := range kinds {
@@ -129,6 +129,7 @@ type objectReconciler struct {
 	reconcile, cleanup objectFunc
 	controller         *Controller
 	writes             statusWrites
+	pending            pendingWrites // see ListOwned
 }
 
 type objectFunc func(context.Context, kind.Instance) (Result, error)
@@ -154,6 +155,7 @@ func (r *objectReconciler) register(m *Manager, name string, cfg Config, primary
 
 func (r *objectReconciler) Reconcile(ctx context.Context, key Key) (Result, error) {
 	if !r.controller.exists(key) {
+		r.pending.forget(key)
 		return Result{}, nil
 	}
 	objects := client.For(r.client, kind.Untyped(r.kind))
@@ -185,7 +187,9 @@ func (r *objectReconciler) call(ctx context.Context, f objectFunc, read kind.Ins
 			r.writeFailure(ctx, read, keepUnknown, errors.New("the controller has panicked: see its log"))
 		}
 	}()
-	result, err := f(context.WithValue(ctx, definedKey{}, read.GetUID()), obj)
+	owning, end := r.controller.beginOwnerCall(ctx, read, &r.pending)
+	defer end()
+	result, err := f(context.WithValue(owning, definedKey{}, read.GetUID()), obj)
 	returned = true
 	if kind.Same(read, obj) {
 		return result, err

@@ -33,7 +33,16 @@ func Transact(ctx context.Context, c Client, reqs ...*Request) ([]*Response, err
 	if !ok {
 		return nil, ErrNotHere
 	}
-	return t.Transact(ctx, reqs...)
+
+	responses, err := t.Transact(ctx, reqs...)
+	for i, req := range reqs {
+		var resp *Response
+		if i < len(responses) {
+			resp = responses[i]
+		}
+		reportWrite(ctx, req, resp)
+	}
+	return responses, err
 }
 
 // Transaction is what Transact sends over the network: the requests that would be sent one by one.

@@ -35,7 +35,7 @@ func (u untyped) request(verb Verb, namespace, name string, opts []Option) *Requ
 }
 
 func (u untyped) one(ctx context.Context, req *Request) (kind.Instance, error) {
-	resp, err := u.client.Do(ctx, req)
+	resp, err := u.do(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (u untyped) patch(ctx context.Context, namespace, name string, pt types.Pat
 }
 
 func (u untyped) delete(ctx context.Context, verb Verb, namespace, name string, opts []Option) error {
-	_, err := u.client.Do(ctx, u.request(verb, namespace, name, opts))
+	_, err := u.do(ctx, u.request(verb, namespace, name, opts))
 	return err
 }
 
@@ -147,6 +147,6 @@ func (u untyped) scale(ctx context.Context, namespace, name string, replicas int
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
 		Spec:       autoscalingv1.ScaleSpec{Replicas: replicas},
 	}
-	_, err := u.client.Do(ctx, req)
+	_, err := u.do(ctx, req)
 	return err
 }
