@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -20,6 +19,7 @@ import (
 // Cache returns the directory for a key in the machine's cache, which outlasts units and restarts of the agent. Any string is a key. The
 // units of a namespace share their entries, whatever their kind, and other namespaces cannot see them, not even a later one with the
 // same name. An entry never changes, so the key must identify the content, as a digest does. Do not write to the directory.
+// For an entry that all namespaces share, use [Task.SharedCache].
 //
 // A unit's first call on a machine asks the control plane for its namespace. Without a response for 30 seconds, the unit gets entries of
 // its own.
@@ -35,20 +35,41 @@ import (
 //
 // A container gets an entry with container.Mount.Cache.
 func (t *Task[U]) Cache(ctx context.Context, key string, fill func(ctx context.Context, dir string) error) (dir string, err error) {
-	a := t.attempt
+	return t.attempt.cacheEntry(ctx, "Cache", t.attempt.cacheScope, key, fill)
+}
+
+// SharedCache is like [Task.Cache], but the entry is shared by all units on the machine, whatever their namespace and kind. Its keys are
+// separate from those of Cache, and it never asks the control plane.
+//
+// The first caller decides the content for all namespaces, and any unit that knows the key gets it without credentials. So use it only for
+// content that every tenant may read, and that fill verifies against the key, such as a digest, or takes from a source that no tenant
+// controls.
+//
+// A container gets an entry with container.Mount.Cache and SharedCache.
+func (t *Task[U]) SharedCache(ctx context.Context, key string, fill func(ctx context.Context, dir string) error) (dir string, err error) {
+	return t.attempt.cacheEntry(ctx, "SharedCache", sharedScope, key, fill)
+}
+
+// sharedScope differs from every result of cacheScope. It has a slash, because release 896201d6 used the name of a namespace.
+func sharedScope(context.Context) (string, error) { return "machine/", nil }
+
+// cacheEntry implements the method of Task with the given name.
+func (a *attempt) cacheEntry(ctx context.Context, method string, scopeOf func(context.Context) (string, error), key string,
+	fill dircache.Fill,
+) (dir string, _ error) {
 	switch {
 	case fill == nil:
-		return "", errors.New("agent: Cache: fill is nil, want a function that fills the directory")
+		return "", fmt.Errorf("agent: %s: fill is nil, want a function that fills the directory", method)
 	case a.lease == nil:
-		return "", errors.New("agent: Cache: the run has not begun: call it from Runner.Prepare or Runner.Run, not from Runner.Probes")
+		return "", fmt.Errorf("agent: %s: the run has not begun: call it from Runner.Prepare or Runner.Run, not from Runner.Probes", method)
 	}
 
-	scope, err := a.cacheScope(ctx)
+	scope, err := scopeOf(ctx)
 	if err == nil {
 		dir, err = a.lease.Get(ctx, scope, key, fill)
 	}
 	if err != nil {
-		return "", fmt.Errorf("agent: Cache: %w", err)
+		return "", fmt.Errorf("agent: %s: %w", method, err)
 	}
 	a.leases.save()
 	return dir, nil
@@ -133,11 +154,15 @@ type savedLeases struct {
 	Prepared []string `json:"prepared,omitempty"`
 	Running  []string `json:"running,omitempty"`
 	Scope    string   `json:"scope,omitempty"`
+
+	// ScopeUnknown tells a binding that has only shared entries from one of release 896201d6, which has entries and no Scope either.
+	ScopeUnknown bool `json:"scopeUnknown,omitempty"`
 }
 
 func (l *cacheLeases) load() {
 	l.dir.Load(leasesFile, &l.saved)
-	l.scope, l.unscoped = l.saved.Scope, l.saved.Scope == "" && len(l.saved.Prepared)+len(l.saved.Running) > 0
+	l.scope = l.saved.Scope
+	l.unscoped = l.scope == "" && !l.saved.ScopeUnknown && len(l.saved.Prepared)+len(l.saved.Running) > 0
 	l.prepared, l.running = l.cache.NewLease(l.saved.Prepared...), l.cache.NewLease(l.saved.Running...)
 }
 
@@ -212,6 +237,7 @@ func (l *cacheLeases) change(change func()) {
 	change()
 
 	now := savedLeases{Prepared: l.prepared.IDs(), Running: l.running.IDs(), Scope: l.scope}
+	now.ScopeUnknown = l.scope == "" && !l.unscoped
 	switch {
 	case slices.Equal(now.Prepared, l.saved.Prepared) && slices.Equal(now.Running, l.saved.Running) && now.Scope == l.saved.Scope:
 	case len(now.Prepared)+len(now.Running) == 0 && now.Scope == "":

@@ -32,7 +32,10 @@ func TestCacheMount(t *testing.T) {
 			_, err := t.Cache(ctx, "weights", func(_ context.Context, dir string) error {
 				return os.WriteFile(filepath.Join(dir, "data"), nil, 0o600)
 			})
-			return errors.Join(err, run(ctx, t))
+			_, sharedErr := t.SharedCache(ctx, "weights", func(_ context.Context, dir string) error {
+				return os.WriteFile(filepath.Join(dir, "shared"), nil, 0o600)
+			})
+			return errors.Join(err, sharedErr, run(ctx, t))
 		}
 		cfg.Runners[0] = runner
 		m.agent = m.fleet.AddAgent(cfg)
@@ -43,24 +46,33 @@ func TestCacheMount(t *testing.T) {
 			mount container.Mount
 			want  string
 		}{
-			"missing": {container.Mount{Path: "/w", Cache: "other"}, `the key "other" is missing: call Task.Cache`},
-			"mixed":   {container.Mount{Path: "/w", Cache: "weights", Dir: "d"}, "excludes Dir, Data and HostPath"},
+			"missing":  {container.Mount{Path: "/w", Cache: "other"}, `the key "other" is missing: call Task.Cache`},
+			"unshared": {container.Mount{Path: "/w", Cache: "weights", SharedCache: true}, "is missing: call Task.SharedCache"},
+			"keyless":  {container.Mount{Path: "/w", SharedCache: true}, "needs a key in Cache"},
+			"mixed":    {container.Mount{Path: "/w", Cache: "weights", Dir: "d"}, "excludes Dir, Data and HostPath"},
 		} {
 			spec.Container.Mounts = []container.Mount{tt.mount}
 			s.submit(name, spec)
 			require.Contains(t, s.await(name, agent.UnitStatus.Ended).Message, tt.want)
 		}
 
-		spec.Container.Mounts = []container.Mount{{Path: "/weights", Cache: "weights"}}
+		spec.Container.Mounts = []container.Mount{
+			{Path: "/weights", Cache: "weights"},
+			{Path: "/shared", Cache: "weights", SharedCache: true},
+		}
 		s.submit("j", spec)
 		s.await("j", agent.UnitStatus.Available)
 		response, err := m.rt.ContainerStatus(t.Context(), m.running()[0].Id, false)
 		require.NoError(t, err)
-		var source string
+		var source, shared string
 		for _, mount := range response.Status.Mounts {
 			if mount.ContainerPath == "/weights" {
 				require.True(t, mount.Readonly)
 				source = mount.HostPath
+			}
+			if mount.ContainerPath == "/shared" {
+				require.True(t, mount.Readonly)
+				shared = mount.HostPath
 			}
 		}
 		require.FileExists(t, filepath.Join(source, "data"))
@@ -72,11 +84,13 @@ func TestCacheMount(t *testing.T) {
 		require.Contains(t, s.await("greedy", agent.UnitStatus.Ended).Message, syscall.ENOSPC.Error())
 		require.EqualValues(t, 1, s.status("j").Starts)
 		require.FileExists(t, filepath.Join(source, "data"))
+		require.FileExists(t, filepath.Join(shared, "shared"))
 
 		s.cancel("j")
 		s.await("j", agent.UnitStatus.Ended)
 		s.submit("greedy-again", s.script(""))
 		s.await("greedy-again", agent.UnitStatus.Ended)
 		require.NoDirExists(t, source)
+		require.NoDirExists(t, shared)
 	})
 }

@@ -60,8 +60,12 @@ func (r *run) addLastingMount(ctx context.Context, config *runtimeapi.ContainerC
 func (r *run) lastingSource(ctx context.Context, m Mount, user *runtimeapi.LinuxContainerSecurityContext) (string, error) {
 	switch {
 	case m.Cache != "":
-		return r.cache(ctx, m.Cache, func(context.Context, string) error {
-			return fmt.Errorf("the key %q is missing: call Task.Cache for it in a wrapper of Runner.Prepare", m.Cache)
+		method, get := "Cache", r.cache
+		if m.SharedCache {
+			method, get = "SharedCache", r.sharedCache
+		}
+		return get(ctx, m.Cache, func(context.Context, string) error {
+			return fmt.Errorf("the key %q is missing: call Task.%s for it in a wrapper of Runner.Prepare", m.Cache, method)
 		})
 	case r.dataDir == "":
 		return "", errors.New("the unit has no lasting data: set Needs.Data.Keep")

@@ -57,7 +57,7 @@ func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Sp
 		return &unit{
 			Spec: describe(t.Unit), namespace: t.Unit.GetNamespace(), name: t.Unit.GetName(), policy: statusOf(t.Unit).Policy,
 			dataDir: t.DataDir, newData: t.NewData, tokenDir: t.TokenDir, status: *statusOf(t.Unit),
-			workDir: t.Dir, log: t.Log, mask: t.Mask, secret: t.Secret, restart: t.Restart, cache: t.Cache,
+			workDir: t.Dir, log: t.Log, mask: t.Mask, secret: t.Secret, restart: t.Restart, cache: t.Cache, sharedCache: t.SharedCache,
 			follow: func(ctx context.Context, changed func()) {
 				for range t.Changes(ctx) {
 					changed()
@@ -97,7 +97,8 @@ type unit struct {
 	secret  func(ctx context.Context, name string) (*corev1.Secret, error)
 	follow  func(ctx context.Context, changed func())
 	restart func(why string)
-	cache   func(ctx context.Context, key string, fill func(context.Context, string) error) (string, error)
+
+	cache, sharedCache func(ctx context.Context, key string, fill func(context.Context, string) error) (string, error)
 }
 
 // backend implements agentapi.Backend.

@@ -109,6 +109,9 @@ type Mount struct {
 	// always read-only. Path may be relative as with Data, which gives a process a symbolic link unless ReadOnly is set.
 	Cache string
 
+	// SharedCache makes Cache the key of an entry of agent.Task.SharedCache.
+	SharedCache bool
+
 	// HostPath is an absolute path on the machine, instead of Dir. Never accept it from a tenant.
 	HostPath string
 

@@ -91,6 +91,7 @@ func (s *Spec) validate() error {
 		check(!m.Data || m.HostPath == "", "the mount at %s has both Data and HostPath", m.Path)
 		hasSource := m.Data || m.Dir != "" || m.HostPath != ""
 		check(m.Cache == "" || !hasSource, "the mount at %s has Cache, which excludes Dir, Data and HostPath", m.Path)
+		check(m.Cache != "" || !m.SharedCache, "the mount at %s has SharedCache, which needs a key in Cache", m.Path)
 		check(m.Dir == "" || filepath.IsLocal(m.Dir), "the mount of %q leaves the unit's directory", m.Dir)
 		check(m.HostPath == "" || (m.Dir == "" && filepath.IsAbs(m.HostPath)), "the mount at %s needs Dir or an absolute HostPath", m.Path)
 	}
