@@ -160,7 +160,7 @@ func (c *Cluster) Ready(ctx context.Context) error {
 // built-in objects that cannot be written. It returns nil if there is nothing, and ErrStopped once Run has returned. It
 // does not wait, and says nothing about workloads. The same errors go to Config.Logger.
 func (c *Cluster) Health() error {
-	return coreOf(c).Health()
+	return coreOf(c).Wording().Error(coreOf(c).Health())
 }
 
 // Client is the administrator's client, in this process. Requests wait until the cluster is ready.

@@ -105,7 +105,7 @@ type (
 
 // RotateCA takes one step in replacing the cluster CA without downtime; see [controlplane.ControlPlane.RotateCA].
 func (c *Cluster) RotateCA(ctx context.Context, step CARotation) error {
-	return coreOf(c).RotateCA(ctx, plane.CARotation(step))
+	return coreOf(c).Wording().Error(coreOf(c).RotateCA(ctx, plane.CARotation(step)))
 }
 
 // CAStatus returns the state of the cluster CA and its rotation.
@@ -116,7 +116,7 @@ func (c *Cluster) CAStatus(ctx context.Context) (CAStatus, error) {
 
 // Revoke invalidates the certificates of a user, node or agent; see [controlplane.ControlPlane.Revoke].
 func (c *Cluster) Revoke(ctx context.Context, user string) error {
-	return coreOf(c).Revoke(ctx, user, false)
+	return coreOf(c).Wording().Error(coreOf(c).Revoke(ctx, user, false))
 }
 
 // ForceRevoke is Revoke for a name of which the cluster may have no record; see [controlplane.ControlPlane.ForceRevoke].

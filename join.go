@@ -21,6 +21,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/node/kubeletauth"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/wording"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -144,7 +145,7 @@ func Join(ctx context.Context, cfg JoinConfig) (*Node, error) {
 	}
 	n, err := join(ctx, &cfg)
 	if err != nil {
-		return nil, fmt.Errorf("keelson: Join %s: %w", cfg.Node.Name, err)
+		return nil, fmt.Errorf("keelson: Join %s: %w", cfg.Node.Name, wording.Of(ctx).Error(err))
 	}
 	return n, nil
 }

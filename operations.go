@@ -81,7 +81,7 @@ func (c *Cluster) Backup(ctx context.Context, w io.Writer, options BackupOptions
 // SaveBackup takes a backup now, into the storage of Config.Backups; see [controlplane.ControlPlane.SaveBackup].
 func (c *Cluster) SaveBackup(ctx context.Context) (StoredBackup, error) {
 	b, err := coreOf(c).SaveBackup(ctx)
-	return StoredBackup(b), err
+	return StoredBackup(b), coreOf(c).Wording().Error(err)
 }
 
 // VerifyBackup reads a whole backup and writes nothing; see [controlplane.VerifyBackup].

@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/proctree"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. The agent no longer owns
@@ -84,7 +85,7 @@ func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a.metrics = exporter{agent: a, turn: make(chan struct{}, 1)}
 	a.shutdown.init(cfg.Ephemeral)
 	if err := a.join(ctx); err != nil {
-		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())
+		return nil, errors.Join(fmt.Errorf("agent: Join: %w", wording.Of(ctx).Error(err)), a.Close())
 	}
 	return a, nil
 }

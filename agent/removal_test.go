@@ -186,7 +186,7 @@ func TestATokenWithoutANameTakesNoOtherMachinesName(t *testing.T) {
 
 		_, err := agent.Join(t.Context(), f.agentConfig("a", t.TempDir(), f.token))
 		require.ErrorContains(t, err, `the name a belongs to another machine`)
-		require.ErrorContains(t, err, `token create agent --name a`)
+		require.ErrorContains(t, err, "from the method LimitedAgentToken (a)")
 
 		require.NoError(t, os.RemoveAll(filepath.Join(a.dir, "pki")))
 		a = f.rejoin("a", a.dir, f.token)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -68,7 +69,16 @@ func TestRemoteBackupsNeedAPassphrase(t *testing.T) {
 		return start(t, app, "", strings.Fields("server --data-dir= --listen 127.0.0.1:0 --backup-url vault://a "+flags)...)
 	}
 	serve("").fails(t, 2, "or pass --backup-unencrypted")
+	passphrase := filepath.Join(t.TempDir(), "passphrase")
+	require.NoError(t, os.WriteFile(passphrase, []byte("a long and secret passphrase"), 0o600))
+	serve("--backup-unencrypted --backup-passphrase-file "+passphrase).fails(t, 2, "and --backup-unencrypted are both set")
 	serve("--backup-unencrypted").await(t, "the API is at")
+}
+
+func TestTheLibrarysAdviceNamesFlags(t *testing.T) {
+	t.Parallel()
+	dirs := " --data-dir " + t.TempDir() + " --backup-dir " + t.TempDir()
+	run(t, "server --listen 127.0.0.1:0 --restore-if-empty"+dirs).fails(t, 1, "--first-start")
 }
 
 func TestAgentRestartsWithItsDataDirectory(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/plane"
 	"github.com/keelson-dev/keelson/internal/plane/backup"
+	"github.com/keelson-dev/keelson/internal/wording"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -90,7 +91,7 @@ func (c *ControlPlane) Backup(ctx context.Context, w io.Writer, options BackupOp
 func VerifyBackup(ctx context.Context, r io.Reader, options BackupOptions) (BackupInfo, error) {
 	info, err := backup.Verify(ctx, r, backup.Options(options))
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("keelson: verify: %w", err)
+		return BackupInfo{}, fmt.Errorf("keelson: verify: %w", wording.Of(ctx).Error(err))
 	}
 	return BackupInfo(info), nil
 }
@@ -103,7 +104,7 @@ func VerifyBackup(ctx context.Context, r io.Reader, options BackupOptions) (Back
 func Restore(ctx context.Context, r io.Reader, dataDir string, keys store.Keyring, options BackupOptions) (BackupInfo, error) {
 	info, err := backup.Restore(ctx, r, dataDir, keys, backup.Options(options))
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("keelson: restore: %w", err)
+		return BackupInfo{}, fmt.Errorf("keelson: restore: %w", wording.Of(ctx).Error(err))
 	}
 	return BackupInfo(info), nil
 }

@@ -49,7 +49,7 @@ func TestOldDiskDoesNotStart(t *testing.T) {
 		for _, cfg := range []controlplane.Config{a, b} {
 			cp, err := controlplane.New(cfg)
 			require.NoError(t, err)
-			require.ErrorContains(t, cp.Run(t.Context()), "--ignore-newer-backups")
+			require.ErrorContains(t, cp.Run(t.Context()), "set Backups.IgnoreNewerBackups for one start")
 		}
 
 		storage.down.Store(true)
@@ -189,7 +189,7 @@ func TestUnencryptedBackupsGetAPassphrase(t *testing.T) {
 		addSecret(t, onDisposableDisk(t, storage), 0)
 		cp, err := controlplane.New(withPassphrase(onDisposableDisk(t, storage), false))
 		require.NoError(t, err)
-		require.ErrorContains(t, cp.Run(t.Context()), "--backup-unencrypted")
+		require.ErrorContains(t, cp.Run(t.Context()), "set Backups.Unencrypted for one start")
 		addSecret(t, withPassphrase(onDisposableDisk(t, storage), true), 1)
 
 		// A control plane that keeps its disk does not wait for the next scheduled backup.

@@ -56,5 +56,5 @@ func ListBackups(ctx context.Context, storage BackupStorage) ([]StoredBackup, er
 // scheduled one: the next is due Every after it, and it is deleted when Keep newer ones exist.
 func (c *ControlPlane) SaveBackup(ctx context.Context) (StoredBackup, error) {
 	b, err := coreOf(c).SaveBackup(ctx)
-	return StoredBackup(b), err
+	return StoredBackup(b), coreOf(c).Wording().Error(err)
 }

@@ -129,7 +129,7 @@ func (c *ControlPlane) Ready(ctx context.Context) error { return coreOf(c).Ready
 
 // Health reports what is wrong with a running control plane: a store without a leader or out of space, and built-in objects
 // that cannot be written. It returns nil if nothing is wrong, and ErrStopped once Run has returned. It does not wait.
-func (c *ControlPlane) Health() error { return coreOf(c).Health() }
+func (c *ControlPlane) Health() error { return coreOf(c).Wording().Error(coreOf(c).Health()) }
 
 // Client returns the administrator's client, in this process. Requests wait until the control plane is ready.
 func (c *ControlPlane) Client() client.Client { return coreOf(c).Client() }

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/unit/datacopy"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // DataExport selects the lasting data for [Agents.ExportData], either by its unit or by its ID.
@@ -65,7 +66,7 @@ func (a Agents) ExportData(ctx context.Context, c client.Client, to io.Writer, e
 		err = pool.Export(ctx, to, id, export.Stop, reportTo(export.Progress))
 	}
 	if err != nil {
-		return fmt.Errorf("export data: %w", err)
+		return fmt.Errorf("export data: %w", wording.Of(ctx).Error(err))
 	}
 	return nil
 }
@@ -80,7 +81,7 @@ func (a Agents) ImportData(ctx context.Context, c client.Client, from io.Reader,
 		return "", errors.New("import data: want the name of an Agent")
 	}
 	if id, err = pool.Import(ctx, from, target.Agent, unit, reportTo(target.Progress)); err != nil {
-		return id, fmt.Errorf("import data: %w", err)
+		return id, fmt.Errorf("import data: %w", wording.Of(ctx).Error(err))
 	}
 	return id, nil
 }
@@ -143,7 +144,7 @@ func (a Agents) MoveData(ctx context.Context, c client.Client, move DataMove) (D
 		}
 	})
 	if err != nil {
-		return DataMoved(moved), fmt.Errorf("move data: %w", err)
+		return DataMoved(moved), fmt.Errorf("move data: %w", wording.Of(ctx).Error(err))
 	}
 	return DataMoved(moved), nil
 }

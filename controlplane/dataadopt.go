@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/unit/datacopy"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // DataAdoption tells [Agents.AdoptData] which directories get new owners.
@@ -38,7 +39,7 @@ func (a Agents) AdoptData(ctx context.Context, c client.Client, adoption DataAdo
 		Progress: reportTo(adoption.Progress),
 	}.Run(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("adopt data: %w", err)
+		return nil, fmt.Errorf("adopt data: %w", wording.Of(ctx).Error(err))
 	}
 	for _, gift := range gifts {
 		newIDs = append(newIDs, gift.NewID)

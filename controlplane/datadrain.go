@@ -8,6 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/datacopy"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // DataDrain tells [Agents.DrainData] which machine to empty.
@@ -49,7 +50,7 @@ func (a Agents) DrainData(ctx context.Context, c client.Client, drain DataDrain)
 		left, err = pool.Remaining(ctx, drain.Agent)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("drain data: %w", err)
+		return nil, fmt.Errorf("drain data: %w", wording.Of(ctx).Error(err))
 	}
 	return left, nil
 }

@@ -47,7 +47,7 @@ type CAStatus struct {
 //
 // Over HTTPS, a cluster administrator can POST the step as JSON to /keelson/v1/ca, and GET the status there.
 func (c *ControlPlane) RotateCA(ctx context.Context, step CARotation) error {
-	return coreOf(c).RotateCA(ctx, plane.CARotation(step))
+	return coreOf(c).Wording().Error(coreOf(c).RotateCA(ctx, plane.CARotation(step)))
 }
 
 // CAStatus returns the state of the cluster CA. A member needs quorum.
@@ -67,7 +67,7 @@ func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
 //
 // Over HTTPS, a cluster administrator can POST {"user": NAME} to /keelson/v1/revoke.
 func (c *ControlPlane) Revoke(ctx context.Context, user string) error {
-	return coreOf(c).Revoke(ctx, user, false)
+	return coreOf(c).Wording().Error(coreOf(c).Revoke(ctx, user, false))
 }
 
 // ForceRevoke is Revoke for any name. The cluster has no record of a user whose certificate came from a CertificateSigningRequest, was

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // problems is the control plane's list of problems. The zero value means that it is unavailable.
@@ -40,6 +41,9 @@ func (v *viewer) problemsOf(ctx context.Context, query url.Values) (problems, er
 
 	for _, each := range []*[]adminapi.Problem{&list.Current, &list.Inherited, &list.Ended} {
 		*each = slices.DeleteFunc(*each, v.isOverruled)
+		for i, p := range *each {
+			(*each)[i].Remedy = wording.Of(ctx).Text(p.Remedy)
+		}
 	}
 	if list.Inherited == nil {
 		list.Incomplete = cmp.Or(list.Incomplete, "the API server does not report the problems of dependents")

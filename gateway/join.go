@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 const (
@@ -78,7 +79,7 @@ type JoinConfig struct {
 func Join(ctx context.Context, cfg JoinConfig) (*Identity, error) {
 	id := &Identity{log: cmp.Or(cfg.Logger, zap.NewNop()), process: rand.Text(), unlock: func() {}}
 	if err := id.join(ctx, &cfg); err != nil {
-		return nil, errors.Join(fmt.Errorf("gateway: Join: %w", err), id.Close())
+		return nil, errors.Join(fmt.Errorf("gateway: Join: %w", wording.Of(ctx).Error(err)), id.Close())
 	}
 	return id, nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
+	"github.com/keelson-dev/keelson/internal/wording"
 	"github.com/keelson-dev/keelson/kubelet/podnetwork"
 	"github.com/keelson-dev/keelson/proxy/networkpolicy"
 	"github.com/keelson-dev/keelson/proxy/nftables"
@@ -133,7 +134,7 @@ func (n *node) pkiDir() string {
 }
 
 func (n *node) run(cmd *cobra.Command, _ []string) error {
-	ctx, stop := cmdline.WithSignals(cmd.Context())
+	ctx, stop := cmdline.WithSignals(wording.WithFlags(cmd.Context()))
 	defer stop()
 	cfg := n.cfg
 	defer cmdline.SurviveHangups(cfg.Logger)()

@@ -63,9 +63,9 @@ func (c *Config) checkBackups() error {
 			"a member that has lost its data gets it from the others, and would otherwise start a second cluster")
 	case isRemote && s.Passphrase == "" && !s.Unencrypted:
 		return errors.New("keelson: Backups: Storage needs a Passphrase, because a backup holds every Secret and the key of the CA: " +
-			"set one (--backup-passphrase-file), or set Unencrypted (--backup-unencrypted)")
+			"set one, or set Unencrypted")
 	case s.Unencrypted && s.Passphrase != "" && !s.RestoreIfEmpty:
-		return errors.New("keelson: Backups: Passphrase and Unencrypted (--backup-unencrypted) are both set: set only one of them")
+		return errors.New("keelson: Backups: Passphrase and Unencrypted are both set: set only one of them")
 	}
 	return nil
 }

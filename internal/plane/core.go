@@ -30,6 +30,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/agents"
 	"github.com/keelson-dev/keelson/internal/unit/agents/enrollment"
+	"github.com/keelson-dev/keelson/internal/wording"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -81,13 +82,14 @@ type Core struct {
 	eventTTL    time.Duration      // the API server's, which Config.APIServer may have changed
 
 	started atomic.Bool
-	cancel  context.CancelFunc   // stops the run
-	undo    []func() error       // in the order of the steps
-	opened  chan struct{}        // closed when Store is set
-	ready   chan struct{}        // closed when all fields are set and the API is served
-	stopped chan struct{}        // closed when Run has returned
-	failure error                // the result of Run; set before stopped is closed
-	term    atomic.Pointer[Term] // set before ready is closed
+	style   atomic.Pointer[wording.Style] // see Wording
+	cancel  context.CancelFunc            // stops the run
+	undo    []func() error                // in the order of the steps
+	opened  chan struct{}                 // closed when Store is set
+	ready   chan struct{}                 // closed when all fields are set and the API is served
+	stopped chan struct{}                 // closed when Run has returned
+	failure error                         // the result of Run; set before stopped is closed
+	term    atomic.Pointer[Term]          // set before ready is closed
 
 	quota atomic.Pointer[storagequota.Keeper] // set once the caches are filled
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/plane/systemobjects"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // Begin begins a run. The context that it returns is for the steps, and is also canceled when a component fails. Unless Begin
@@ -17,9 +18,18 @@ func (c *Core) Begin(ctx context.Context) (context.Context, error) {
 		return nil, ErrAlreadyRun
 	}
 	c.Transient = systemobjects.TransientNeeds(ctx)
+	c.style.Store(new(wording.Of(ctx)))
 	ctx, c.cancel = context.WithCancel(ctx)
 	c.Defer(c.closeSplitter) // it is opened before or after the store, which uses it until it is closed
 	return ctx, nil
+}
+
+// Wording returns the style of advice for the program that has called Run.
+func (c *Core) Wording() wording.Style {
+	if style := c.style.Load(); style != nil {
+		return *style
+	}
+	return wording.Style{}
 }
 
 // Defer registers a function that undoes a step. End calls them, the last one first.
@@ -28,7 +38,7 @@ func (c *Core) Defer(undo func() error) { c.undo = append(c.undo, undo) }
 // End undoes the steps. It replaces *err, the error of the step that failed, with the result of the run. ctx is Begin's.
 func (c *Core) End(ctx context.Context, err *error) {
 	if *err = endedBy(ctx, *err); *err != nil {
-		*err = fmt.Errorf("keelson: %w", *err)
+		*err = fmt.Errorf("keelson: %w", c.Wording().Error(*err))
 	}
 	c.cancel()
 	for _, undo := range slices.Backward(c.undo) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // AgentCommand returns the agent command of every binary. The Config's current values become the defaults of its flags, and its Runners
@@ -96,7 +97,7 @@ func completeAgent(cfg *agent.Config, name string, extra map[string]string) erro
 func agentPKI(cfg *agent.Config) string { return filepath.Join(cfg.DataDir, "pki") }
 
 func (app *App) runAgent(cmd *cobra.Command, metricsAddress string) (err error) {
-	ctx, stop := WithSignals(cmd.Context())
+	ctx, stop := WithSignals(wording.WithFlags(cmd.Context()))
 	defer stop()
 	ctx, release := withShutdown(ctx, app.Agent, cmd.ErrOrStderr())
 	defer release()

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 func (p *Program) backupCommand() *cobra.Command {
@@ -193,7 +194,7 @@ func (p *Program) backupVerify() *cobra.Command {
 		}
 		defer backup.Close()
 		options.Progress = progress(cmd, "verifying", backup)
-		info, err := controlplane.VerifyBackup(cmd.Context(), backup, options)
+		info, err := controlplane.VerifyBackup(wording.WithFlags(cmd.Context()), backup, options)
 		if err != nil {
 			return err
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/certs/logintoken"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 const dashboardUser = "keelson:dashboard"
@@ -124,7 +125,7 @@ func (s *server) serveDashboard(plane Plane, token string) (stop func(), err err
 	server := &http.Server{
 		Handler: ui, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
 		BaseContext: func(net.Listener) context.Context {
-			return context.WithValue(context.Background(), fromDashboard{}, true)
+			return context.WithValue(wording.WithFlags(context.Background()), fromDashboard{}, true)
 		},
 	}
 	log := *s.Config.Logger

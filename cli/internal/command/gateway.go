@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 const (
@@ -64,7 +65,7 @@ It joins the cluster as an agent does, and a restart needs only the same --data-
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		defer cmdline.SurviveHangups(p.Gateway.Logger)()
 		if join.joins {
-			return join.run(cmd.Context())
+			return join.run(wording.WithFlags(cmd.Context()))
 		}
 		return runWithKubeconfig(cmd, args)
 	}

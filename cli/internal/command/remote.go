@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -59,7 +60,7 @@ func (p *Program) connected(cmd *cobra.Command, run func(ctx context.Context, r 
 		if err := cmdline.CheckFlags(cmd.Flags()); err != nil {
 			return err
 		}
-		ctx, stop := cmdline.WithSignals(cmd.Context())
+		ctx, stop := cmdline.WithSignals(wording.WithFlags(cmd.Context()))
 		defer stop()
 		r := &remote{Program: p, cmd: cmd}
 		if err := r.connect(flags); err != nil {

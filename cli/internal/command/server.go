@@ -28,6 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/storageversion"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // server is the server command, with the flags that are not fields of the Config.
@@ -57,7 +58,7 @@ func (p *Program) serverCommand() *cobra.Command {
 			`# Add a member, with the output of "token create member" in a file.`,
 			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, stop := cmdline.WithSignals(cmd.Context())
+			ctx, stop := cmdline.WithSignals(wording.WithFlags(cmd.Context()))
 			defer stop()
 			defer cmdline.SurviveHangups(*p.Config.Logger)()
 			return s.run(ctx)
@@ -148,6 +149,9 @@ func (s *server) checkBackupEncryption() error {
 	if b := s.Config.Backups; isRemote && b.Passphrase == "" && !b.Unencrypted {
 		return usagef("--backup-url needs a passphrase, because a backup holds every Secret and the key of the CA: "+
 			"set --backup-passphrase-file or %s, or pass --backup-unencrypted", s.Variable("backup-passphrase"))
+	}
+	if b := s.Config.Backups; b.Unencrypted && b.Passphrase != "" && !b.RestoreIfEmpty {
+		return usagef("a passphrase for backups and --backup-unencrypted are both set: set only one of them")
 	}
 	return nil
 }

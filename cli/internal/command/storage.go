@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 func (p *Program) knownSchemes() string {
@@ -64,7 +65,7 @@ func (p *Program) restoreBackup(ctx context.Context, cmd *cobra.Command, locatio
 	}
 	defer backup.Close()
 	options := controlplane.BackupOptions{Passphrase: passphrase, Progress: progress(cmd, "restoring", backup)}
-	return controlplane.Restore(ctx, backup, *p.Config.DataDir, *p.Config.Keys, options)
+	return controlplane.Restore(wording.WithFlags(ctx), backup, *p.Config.DataDir, *p.Config.Keys, options)
 }
 
 // progress returns a function that prints, at most once a second, how much of source has been read.

@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // The files of a node's directory, apart from those of package certrotation.
@@ -85,6 +86,7 @@ func Joined(dir string) bool {
 // Open loads the node's certificates, and requests missing ones from the cluster. If the directory has joined before and no control plane
 // responds, it leaves that to Run.
 func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
+	cfg.Joiner.TokenSource = wording.Of(ctx).Text(cfg.Joiner.TokenSource) // it is logged too
 	id := &Identity{cfg: cfg, pollTrust: make(chan struct{}, 1), pollServers: make(chan struct{}, 1)}
 	id.clock.local, id.clock.log = agentapi.WallClock(ctx), cfg.Logger
 	id.joined, _ = ctx.Value(retriesKey{}).(chan string)

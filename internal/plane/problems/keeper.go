@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/wording"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -111,6 +112,7 @@ func NewKeeper(m *controller.Manager, cfg Config) (*Keeper, error) {
 func (k *Keeper) run(ctx context.Context) error {
 	defer close(k.stopped)
 	defer k.custom.running.Wait()
+	k.announcer.style = wording.Of(ctx)
 	k.ledger = newLedger(load(k.cfg.Store), time.Now())
 	if metrics := k.cfg.Metrics; metrics != nil {
 		gauges := newCollector(k)
