@@ -11,8 +11,9 @@ import (
 
 // The loop keeps a copy of each fleet's size, until there is no fleet left.
 func ExampleTyped_ListAndWatch() {
-	ctx := context.Background()
-	s, stop, err := serve(ctx)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	s, stop, err := serve(context.Background())
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -20,6 +21,16 @@ func ExampleTyped_ListAndWatch() {
 	c := s.Client(authn.System("demo"))
 	if _, err := client.For(c, fleets).Create(ctx, newFleet("lobby", 3)); err != nil {
 		log.Fatal(err)
+	}
+
+	changed := func(event client.EventType, sizes map[string]int32) {
+		fmt.Println(event, sizes)
+		switch event {
+		case client.Synced:
+			fmt.Println("delete:", client.For(c, fleets).Delete(ctx, "default", "lobby"))
+		case client.Deleted:
+			cancel()
+		}
 	}
 
 	sizes := map[string]int32{}
@@ -36,14 +47,7 @@ func ExampleTyped_ListAndWatch() {
 		case client.Deleted, client.Undecodable:
 			delete(sizes, delta.Object.Name)
 		}
-
-		fmt.Println(delta.Type, sizes)
-		if delta.Type == client.Synced {
-			fmt.Println("delete:", client.For(c, fleets).Delete(ctx, "default", "lobby"))
-		}
-		if delta.Type == client.Deleted {
-			break
-		}
+		changed(delta.Type, sizes)
 	}
 	// Output:
 	// RESET map[]
