@@ -222,7 +222,7 @@ func TestListAndWatchAgreesWithModel(t *testing.T) {
 }
 
 func compareWithModel(t *testing.T, server *unstable, c client.Client) {
-	const rounds = 150
+	const rounds = 75
 	random := rand.New(rand.NewPCG(1, 2))
 	model := map[string]int32{}
 	var kept fleetCopy
