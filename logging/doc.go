@@ -2,5 +2,9 @@
 //
 //	controlplane.Config{Logger: logging.FromSlog(slog.Default())}
 //
+// In the other direction, [FromContext] gives a reconcile or a unit's run the configured logger:
+//
+//	logging.FromContext(ctx).Info("created the bucket", "region", region)
+//
 // See docs/logging.md.
 package logging

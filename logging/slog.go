@@ -8,18 +8,26 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // FromSlog returns a logger that writes to logger's handler, which also decides the level. A component's name, such as "store", is in the
 // attribute "logger". A nil logger means slog.Default().
+//
+// The handler gets the context of the request, reconcile or run that a record is about. A key that slog reserves, or that the record
+// already has with another value, gets a number: time becomes time_2.
 func FromSlog(logger *slog.Logger) *zap.Logger {
 	if logger == nil {
 		logger = slog.Default()
 	}
-	return zap.New(slogCore{logger.Handler()}, zap.AddCaller())
+	return zap.New(slogCore{newHandler(context.Background(), logger.Handler())}, zap.AddCaller())
 }
 
-type slogCore struct{ handler slog.Handler }
+// nameKey is the key of a logger's name.
+const nameKey = "logger"
+
+type slogCore struct{ handler handler }
 
 // slogLevel maps debug, info, warn and error, which are one apart in zap and four apart in slog.
 func slogLevel(level zapcore.Level) slog.Level {
@@ -31,7 +39,8 @@ func (c slogCore) Enabled(level zapcore.Level) bool {
 }
 
 func (c slogCore) With(fields []zap.Field) zapcore.Core {
-	return slogCore{c.handler.WithAttrs(attributes(fields))}
+	c.handler.ctx = c.handler.orOwn(logctx.Of(fields))
+	return slogCore{c.handler.with(attributes(fields))}
 }
 
 func (c slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
@@ -44,10 +53,10 @@ func (c slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zap
 func (c slogCore) Write(entry zapcore.Entry, fields []zap.Field) error {
 	record := slog.NewRecord(entry.Time, slogLevel(entry.Level), entry.Message, entry.Caller.PC)
 	if entry.LoggerName != "" {
-		record.AddAttrs(slog.String("logger", entry.LoggerName))
+		record.AddAttrs(slog.String(nameKey, entry.LoggerName))
 	}
 	record.AddAttrs(attributes(fields)...)
-	return c.handler.Handle(context.Background(), record)
+	return c.handler.Handle(logctx.Of(fields), record)
 }
 
 func (slogCore) Sync() error { return nil }
@@ -59,6 +68,7 @@ func attributes(fields []zap.Field) []slog.Attr {
 		switch field.Type {
 		case zapcore.NamespaceType:
 			return append(attrs, slog.GroupAttrs(field.Key, attributes(fields[i+1:])...))
+		case zapcore.SkipType:
 		case zapcore.ErrorType:
 			attrs = append(attrs, slog.Any(field.Key, field.Interface))
 		default:

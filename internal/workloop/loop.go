@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // Loop is a queue with workers that reconcile its keys.
@@ -126,19 +128,20 @@ func (l *Loop[K, C]) worker(ctx context.Context) {
 }
 
 // process reconciles a key, and logs and counts the outcome.
-func (l *Loop[K, C]) process(ctx context.Context, t *task[K, C], o *outcome) {
+func (l *Loop[K, C]) process(loop context.Context, t *task[K, C], o *outcome) {
+	ctx, end := l.begin(loop, t.Request)
 	verbose := l.cfg.Logger.Core().Enabled(zap.DebugLevel)
 	if verbose {
-		l.logger(t.Key).Debug("reconcile", zap.String("trigger", fmt.Sprint(t.Causes)))
+		l.logger(t.Key).Debug("reconcile", zap.String("trigger", fmt.Sprint(t.Causes)), logctx.Field(ctx))
 	}
-	o.Result, o.err = l.call(ctx, t)
+	o.Result, o.err = l.call(ctx, t, end)
 	o.ended = l.now()
 	if ignored := o.err != nil && o.RequeueAfter > 0; ignored && !l.cfg.QuietDelays && !l.delayLogged.Swap(true) {
 		l.warn("the reconcile of %s returned an error and Result.RequeueAfter, which is ignored: return no error to wait for %v",
 			l.cfg.Display(t.Key), o.RequeueAfter)
 	}
 	if o.err != nil {
-		o.Result, o.terminal, o.interrupted = Result{}, IsTerminal(o.err), ctx.Err() != nil
+		o.Result, o.terminal, o.interrupted = Result{}, IsTerminal(o.err), loop.Err() != nil
 		o.expected = l.cfg.Expected != nil && l.cfg.Expected(o.err)
 	}
 	if o.interrupted {
@@ -148,18 +151,26 @@ func (l *Loop[K, C]) process(ctx context.Context, t *task[K, C], o *outcome) {
 	took := o.ended.sub(t.began)
 	l.metrics.reconciled(o, t.began.sub(t.queued), took)
 	if o.err != nil {
-		l.logFailure(t, o)
+		l.logFailure(ctx, t, o)
 		l.announce(t, o)
 	} else if verbose {
-		l.logger(t.Key).Debug("reconciled", zap.Duration("took", took), zap.Duration("requeue", o.RequeueAfter))
+		l.logger(t.Key).Debug("reconciled", zap.Duration("took", took), zap.Duration("requeue", o.RequeueAfter), logctx.Field(ctx))
 	}
 }
 
-func (l *Loop[K, C]) call(loop context.Context, t *task[K, C]) (_ Result, err error) {
-	ctx, req := loop, t.Request
-	if l.cfg.Begin != nil {
-		var end func(error)
-		ctx, end = l.cfg.Begin(ctx, req)
+// begin returns the context of a reconcile, and the function of Config.Begin or nil.
+func (l *Loop[K, C]) begin(ctx context.Context, req Request[K, C]) (context.Context, func(error)) {
+	key := req.Key
+	ctx = logctx.WithScope(ctx, func() (*zap.Logger, []string) { return l.logger(key), []string{"controller", "key"} })
+	if l.cfg.Begin == nil {
+		return ctx, nil
+	}
+	return l.cfg.Begin(ctx, req)
+}
+
+func (l *Loop[K, C]) call(untimed context.Context, t *task[K, C], end func(error)) (_ Result, err error) {
+	ctx, req := untimed, t.Request
+	if end != nil {
 		defer func() { end(err) }()
 	}
 	if l.cfg.Timeout > 0 {
@@ -185,8 +196,8 @@ func (l *Loop[K, C]) call(loop context.Context, t *task[K, C]) (_ Result, err er
 				s.panicked = true
 				log.Printf("keelson: %s: %v", l.cfg.Name, err)
 			}
-		} else if loop.Err() != nil { // an interrupted reconcile is not logged as a failure
-			l.cfg.Logger.Warn("panic while stopping", zap.Error(err))
+		} else if untimed.Err() != nil { // an interrupted reconcile is not logged as a failure
+			l.cfg.Logger.Warn("panic while stopping", zap.Error(err), logctx.Field(ctx))
 		}
 	}()
 	return l.cfg.Reconcile(ctx, req)
@@ -194,24 +205,27 @@ func (l *Loop[K, C]) call(loop context.Context, t *task[K, C]) (_ Result, err er
 
 // logger returns the logger for a key. Package controllertest recognizes reconciles by its field and by the messages.
 func (l *Loop[K, C]) logger(key K) *zap.Logger {
-	return l.cfg.Logger.WithLazy(zap.String("key", l.cfg.Display(key)))
+	return l.cfg.Logger.With(zap.String("key", l.cfg.Display(key)))
 }
 
-func (l *Loop[K, C]) logFailure(t *task[K, C], o *outcome) {
+func (l *Loop[K, C]) logFailure(ctx context.Context, t *task[K, C], o *outcome) {
 	if Silent(l.cfg.Logger) {
 		return
 	}
 	trigger := zap.String("trigger", fmt.Sprint(t.Causes))
 	if o.terminal {
-		l.logger(t.Key).Error("reconcile failed for good", zap.Error(o.err), trigger)
+		l.logger(t.Key).Error("reconcile failed for good", zap.Error(o.err), trigger, logctx.Field(ctx))
 		return
 	}
 	level := zap.WarnLevel
 	if o.expected {
 		level = zap.DebugLevel
 	}
+	if !l.cfg.Logger.Core().Enabled(level) {
+		return
+	}
 	l.logger(t.Key).Log(level, "reconcile failed", zap.Error(o.err), trigger,
-		zap.Duration("retry", l.backoff.Delay(t.failures)), zap.Int("failures", t.failures+1))
+		zap.Duration("retry", l.backoff.Delay(t.failures)), zap.Int("failures", t.failures+1), logctx.Field(ctx))
 }
 
 // plan records a reconcile and schedules the next one. It needs mu.

@@ -2,6 +2,7 @@ package reconciles
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"go.uber.org/zap"
@@ -49,7 +50,11 @@ func (l *reconcileLog) Check(e zapcore.Entry, checked *zapcore.CheckedEntry) *za
 
 func (l *reconcileLog) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	key := l.controller + " " + l.key
+	has := func(name string) bool {
+		return slices.ContainsFunc(fields, func(f zapcore.Field) bool { return f.Key == name })
+	}
 	switch {
+	case !has("trigger") && !has("stack"): // the reconciler's own record, whatever its message is
 	case e.Message == "reconcile":
 		l.to.Reconciling(key)
 	case e.Message == "reconcile failed":
