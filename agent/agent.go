@@ -184,8 +184,8 @@ func (a *Agent) Client() client.Client { return a.identity.Client }
 
 // Run registers the agent's object, sends heartbeats, renews the certificates, runs its units and serves Config.Handler.
 // It keeps running through any outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], [ErrCloned],
-// or an error that explains why Config.Object is invalid. It first stops its units and waits for them. Before it returns nil, it tries for
-// a few seconds to report that. An Agent runs once.
+// or an error that explains why Config.Object or Config.Metrics is invalid. It first stops its units and waits for them. Before it returns
+// nil, it tries for a few seconds to report that. An Agent runs once.
 //
 // Run begins by stopping the processes that the units of a crashed agent have left. It returns an error, and reports no stop, if a unit's
 // process still survives SIGKILL at the end.
@@ -197,6 +197,12 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer stop.advance(returnedFromRun)
 	defer a.unlock()
 	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.hurry, Kill: a.processes.Kill})()
+	if m := a.cfg.Metrics; m != nil {
+		if stop.err = m.Register(&a.metrics); stop.err != nil {
+			return fmt.Errorf("agent: Config.Metrics: %w: several agents need a registerer each, or labels", stop.err)
+		}
+		defer m.Unregister(&a.metrics)
+	}
 	a.openDisk(ctx)
 	rungroup.Notify(a.metrics.turn)
 	a.ports.open(ctx, &a.cfg)

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/agent/internal/unitlog"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/proctree"
 )
@@ -146,7 +147,7 @@ func (a *attempt) call() outcome {
 		err = a.awaitStop(result)
 	}
 	if errors.Is(err, agentapi.ErrAbandoned) {
-		a.binding.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err))
+		a.binding.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err), logctx.Field(a.ctx))
 		a.binding.link.shutdown.abandoned.CompareAndSwap(nil, &errUnstopped)
 		return outcome{unreported: true}
 	}
@@ -165,7 +166,8 @@ func (a *attempt) callAsync(ctx context.Context, name string, function func(cont
 		defer func() {
 			if v := recover(); v != nil {
 				err = fmt.Errorf("panic: %v", v)
-				a.binding.log.Error(name+" panicked", zap.String("panic", a.output.Masked(fmt.Sprint(v))), zap.ByteString("stack", debug.Stack()))
+				a.binding.log.Error(name+" panicked", zap.String("panic", a.output.Masked(fmt.Sprint(v))),
+					zap.ByteString("stack", debug.Stack()), logctx.Field(ctx))
 			}
 			a.mask(&err)
 			a.calling.Store(false)
@@ -178,6 +180,7 @@ func (a *attempt) callAsync(ctx context.Context, name string, function func(cont
 
 // contextFor returns the context for a function of the runner.
 func (a *attempt) contextFor(ctx context.Context) context.Context {
+	ctx = logctx.WithScope(ctx, a.binding.logScope)
 	if a.runner.backend == nil {
 		return ctx
 	}
@@ -188,7 +191,7 @@ func (a *attempt) contextFor(ctx context.Context) context.Context {
 func (a *attempt) awaitStop(result <-chan error) error {
 	late := time.AfterFunc(a.binding.policy.GracePeriod()+time.Second, func() {
 		a.binding.log.Warn("Runner.Run has not returned within the grace period after its context was canceled",
-			zap.Error(context.Cause(a.ctx)))
+			zap.Error(context.Cause(a.ctx)), logctx.Field(a.ctx))
 		a.binding.overdue.set()
 	})
 	defer late.Stop()

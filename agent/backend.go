@@ -101,7 +101,7 @@ func (r backendRun) MarkLog() (int64, bool)    { return r.output.Mark() }
 func (r backendRun) ReplayLog(position int64)  { r.output.Replay(position) }
 func (r backendRun) Masked(text string) string { return r.output.Masked(text) }
 
-func (r backendRun) AddOOMKills(count int64) { r.binding.addOOMKills(count) }
+func (r backendRun) AddOOMKills(count int64) { r.binding.addOOMKills(r.ctx, count) }
 
 func (r backendRun) BindIP() string {
 	if assigned := r.ports.assigned.Load(); assigned != nil {

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
@@ -86,7 +87,7 @@ func (a *attempt) callBeforeStop(ctx context.Context) {
 		err = errors.Join(late, err)
 	}
 	if err != nil {
-		a.binding.log.Warn("Runner.BeforeStop has failed; stopping the unit", zap.Error(err))
+		a.binding.log.Warn("Runner.BeforeStop has failed; stopping the unit", zap.Error(err), logctx.Field(ctx))
 		a.binding.warn(beforeStopFailed, "The unit is stopped although BeforeStop has failed: "+shorten(err.Error()))
 	}
 }

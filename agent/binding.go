@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
@@ -17,6 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
@@ -32,6 +35,7 @@ type binding struct {
 	policy    Policy // as it was bound; see savedUnit.stays
 	dir       stateDir
 	log       *zap.Logger
+	tracer    trace.Tracer        // may be nil
 	onWritten func(kind.Instance) // receives the result of each write
 
 	listed        <-chan struct{} // closed once the informer has listed the units; until then, the unit may be a saved copy
@@ -65,7 +69,8 @@ func (s *supervisor) newBinding(ctx context.Context, unit kind.Instance) *bindin
 		unitKind: s.unitKind, link: &s.agent.link, key: controller.KeyOf(unit), id: s.bindingOf(unit), policy: s.status(unit).Policy,
 		unbound: newLatch(), overdue: newLatch(), finished: newLatch(), listed: s.units.Synced(), unknownFields: &s.unknownFields,
 	}
-	b.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, b.key))
+	b.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, b.key), logctx.Field(ctx))
+	b.tracer = tracing.Tracer(s.agent.cfg.TracerProvider, "agent")
 	b.dir = stateDir{s.root, s.agent.disk, b.log}.sub(b.id)
 	b.wanted, b.stop = context.WithCancelCause(ctx)
 	b.updated.Store(newLatch())
@@ -261,7 +266,7 @@ func (b *binding) retry(ctx context.Context, again func(error) bool, request fun
 		}
 		if delay == retryDelay && !warned {
 			warned = true
-			b.log.Warn("cannot report the unit's state; retrying", zap.Error(err))
+			b.log.Warn("cannot report the unit's state; retrying", zap.Error(err), logctx.Field(ctx))
 		}
 		if !rungroup.Sleep(ctx, delay) {
 			return errors.Join(ctx.Err(), err)

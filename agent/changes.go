@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // Changes yields a copy of the latest unit at once, and again after a change of its spec, labels or annotations, or of an object that the
@@ -63,7 +63,7 @@ func (a *attempt) newestUnit() (kind.Instance, <-chan struct{}) {
 func (a *attempt) awaitChange(ctx context.Context, seen kind.Instance, inputChanged <-chan struct{}) {
 	for {
 		unit, updated := a.newestUnit()
-		if !inputs.SameSpecAndLabels(a.binding.kind, seen, unit) || !maps.Equal(seen.GetAnnotations(), unit.GetAnnotations()) {
+		if !inputs.SameSpecAndLabels(a.binding.kind, seen, unit) || !tracing.SameAnnotations(seen.GetAnnotations(), unit.GetAnnotations()) {
 			return
 		}
 		select {

@@ -10,6 +10,8 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -93,7 +95,16 @@ type Config struct {
 	PingInterval time.Duration
 
 	// Logger receives the agent's logs. Nil discards them, except that the standard logger prints a lasting failure of a watch once.
+	// logging.FromContext returns it to the functions of Runners.
 	Logger *zap.Logger
+
+	// Metrics registers the metrics of the agent and its containers while Run runs, without those of the process. It may be nil: the API
+	// and [Agent.MetricsHandler] serve them in any case. Several agents need a registerer each, or labels.
+	Metrics prometheus.Registerer
+
+	// TracerProvider gets OpenTelemetry spans for the calls of Runner.Prepare and Runner.Run, which are in their contexts. They continue
+	// the trace of the write that created or changed the unit. Nil means none.
+	TracerProvider trace.TracerProvider
 
 	// TenantLabel is the unit label whose value names the tenant in the agent's metrics. For a unit without it, the tenant is the
 	// namespace.

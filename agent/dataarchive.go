@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/dataarchive"
 )
@@ -87,7 +88,7 @@ func (d *dataStore) serveArchive(w http.ResponseWriter, r *http.Request) {
 		result, err = d.importArchive(ctx, s.input, unownedLike(*request.Import), nil)
 	}
 	_ = input.Close()
-	log := d.agent.cfg.Logger.With(zap.String("user", CallOf(r).User.Username), zap.Any("request", request))
+	log := d.agent.cfg.Logger.With(zap.String("user", CallOf(r).User.Username), zap.Any("request", request), logctx.Field(r.Context()))
 	if err != nil {
 		result.Error = fmt.Sprintf("%.*s", maxArchiveText, err)
 	}

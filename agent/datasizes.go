@@ -177,7 +177,7 @@ func (s *dataSizes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // addMetrics adds a series for each of the largest owners, and one with empty labels for all others.
-func (s *dataSizes) addMetrics(ctx context.Context, to scrape) {
+func (s *dataSizes) addMetrics(ctx context.Context, to *scrape) {
 	counts := map[string]float64{"complete": 0, "partial": 0, "unknown": 0}
 	sums := map[[3]string]int64{}
 	for _, data := range s.current(ctx) {
@@ -192,11 +192,9 @@ func (s *dataSizes) addMetrics(ctx context.Context, to scrape) {
 		}
 		sums[[3]string{data.owner.Resource, data.owner.Namespace, data.owner.Name}] += *data.size.Bytes
 	}
-	directories := to.gauge("keelson_agent_data_directories", "Directories of lasting data, by how far their size is known.", "size")
 	for size, count := range counts {
-		directories.WithLabelValues(size).Set(count)
+		to.dataDirectories.WithLabelValues(size).Set(count)
 	}
-	bytes := to.gauge("keelson_agent_data_bytes", "Disk space of lasting data, by its owner.", "resource", "namespace", "unit")
 	largest := slices.SortedFunc(maps.Keys(sums), func(a, b [3]string) int {
 		return cmp.Or(cmp.Compare(sums[b], sums[a]), slices.Compare(a[:], b[:]))
 	})
@@ -205,6 +203,6 @@ func (s *dataSizes) addMetrics(ctx context.Context, to scrape) {
 		if i >= maxSizeSeries {
 			labels = [3]string{}
 		}
-		bytes.WithLabelValues(labels[:]...).Add(float64(sums[owner]))
+		to.dataBytes.WithLabelValues(labels[:]...).Add(float64(sums[owner]))
 	}
 }

@@ -71,9 +71,10 @@ func TestTheSeriesOfSizesAreBounded(t *testing.T) {
 			name := strconv.FormatInt(i, 10)
 			s.known[name] = measuredData{owner: agentapi.DataOwner{Name: name}, size: agentapi.DataSize{Bytes: new(i + 1)}}
 		}
-		to := scrape{prometheus.NewRegistry()}
+		to, registry := newScrape(), prometheus.NewPedanticRegistry()
+		registry.MustRegister(to)
 		s.addMetrics(t.Context(), to)
-		families, err := to.Gather()
+		families, err := registry.Gather()
 		require.NoError(t, err)
 		bytes, directories := families[0].GetMetric(), families[1].GetMetric()
 		require.Len(t, bytes, maxSizeSeries+1)

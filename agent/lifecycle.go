@@ -153,7 +153,10 @@ func (w *worker) adopt() (outcome, kind.Instance) {
 // runAttempt runs the unit once, and keeps the outcome until the next start.
 func (w *worker) runAttempt(a *attempt) outcome {
 	a.lease = w.leases.beginRun(a.adopted)
-	result := w.oversee(a)
+	ctx, endSpan := w.traceRun(a)
+	result := w.oversee(ctx, a)
+	w.lastRun = ctx
+	endSpan(&result)
 	if result.unreported {
 		return result
 	}
@@ -174,8 +177,8 @@ func (w *worker) runAttempt(a *attempt) outcome {
 }
 
 // oversee calls the application's function while the watchers run.
-func (w *worker) oversee(a *attempt) outcome {
-	a.begin(w.wanted, a.hasPorts())
+func (w *worker) oversee(ctx context.Context, a *attempt) outcome {
+	a.begin(ctx, a.hasPorts())
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer a.end()

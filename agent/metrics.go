@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/common/expfmt"
 	"go.uber.org/zap"
 
@@ -29,14 +28,27 @@ type exporter struct {
 	turn  chan struct{} // holds a value once the agent runs, except during a measurement
 }
 
+// Describe implements prometheus.Collector.
+func (e *exporter) Describe(out chan<- *prometheus.Desc) { newScrape().Describe(out) }
+
+// Collect implements prometheus.Collector. It reports nothing if another scrape takes too long.
+func (e *exporter) Collect(out chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*measureTimeout)
+	defer cancel()
+	if s := e.measure(ctx); s != nil {
+		s.Collect(out)
+	}
+}
+
 func (e *exporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	select {
-	case <-e.turn:
-	case <-r.Context().Done():
+	s := e.measure(r.Context())
+	if s == nil {
 		http.Error(w, "the agent does not run yet, or another scrape is slow", http.StatusServiceUnavailable)
 		return
 	}
-	families, err := e.measure(r.Context()).Gather()
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(s, prometheus.NewProcessCollector(prometheus.ProcessCollectorOpts{})) //nolint:staticcheck // collectors links SQL
+	families, err := registry.Gather()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
@@ -49,20 +61,22 @@ func (e *exporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (e *exporter) measure(ctx context.Context) prometheus.Gatherer {
-	defer rungroup.Notify(e.turn)
-	a, s := e.agent, scrape{prometheus.NewRegistry()}
-	s.MustRegister(prometheus.NewProcessCollector(prometheus.ProcessCollectorOpts{})) //nolint:staticcheck // collectors links database/sql
-	session := a.session.Load()
-	s.flag("keelson_agent_connected", "1 while heartbeats are acknowledged in time.", session != nil && session.remaining(session.id) > 0)
-	problem := cmp.Or(a.disk.problem(), a.engine.currentProblem())
-	s.flag("keelson_agent_healthy", "1 unless the disk or the runtime keeps new units off.", problem == "")
-	if space := a.disk.measure(a.cfg.DataDir); space.bytes > 0 {
-		s.gauge("keelson_agent_disk_size_bytes", "Size of the file system of DataDir.").WithLabelValues().Set(float64(space.bytes))
-		s.gauge("keelson_agent_disk_free_bytes", "Free space in DataDir.").WithLabelValues().Set(float64(space.freeBytes))
+// measure returns nil if ctx is canceled before its turn.
+func (e *exporter) measure(ctx context.Context) *scrape {
+	if !await(ctx, e.turn) {
+		return nil
 	}
-	s.counter("keelson_agent_oom_kills_total", "Processes of units that the kernel has killed for lack of memory.").
-		WithLabelValues().Add(float64(a.oomKills.Load()))
+	defer rungroup.Notify(e.turn)
+
+	a, s := e.agent, newScrape()
+	session := a.session.Load()
+	setFlag(s.connected, session != nil && session.remaining(session.id) > 0)
+	setFlag(s.healthy, cmp.Or(a.disk.problem(), a.engine.currentProblem()) == "")
+	if space := a.disk.measure(a.cfg.DataDir); space.bytes > 0 {
+		s.diskSize.WithLabelValues().Set(float64(space.bytes))
+		s.diskFree.WithLabelValues().Set(float64(space.freeBytes))
+	}
+	s.oomKills.WithLabelValues().Add(float64(a.oomKills.Load()))
 	if len(a.supervisors) > 0 {
 		a.sizes.addMetrics(ctx, s)
 	}
@@ -70,7 +84,7 @@ func (e *exporter) measure(ctx context.Context) prometheus.Gatherer {
 	return s
 }
 
-func (e *exporter) measureRuns(ctx context.Context, s scrape) map[string]agentapi.Measurement {
+func (e *exporter) measureRuns(ctx context.Context, s *scrape) map[string]agentapi.Measurement {
 	meter, ok := e.agent.engine.Engine.(agentapi.Meter)
 	if !ok {
 		return nil
@@ -81,17 +95,11 @@ func (e *exporter) measureRuns(ctx context.Context, s scrape) map[string]agentap
 	if err != nil {
 		e.agent.cfg.Logger.Info("cannot measure the containers", zap.Error(err))
 	}
-	s.flag("keelson_container_scrape_error", "1 if the runtime has not reported the usage of its containers.", err != nil)
+	setFlag(s.runtimeError, err != nil)
 	return byRun
 }
 
-func (e *exporter) addUnits(s scrape, byRun map[string]agentapi.Measurement) {
-	running := s.gauge("keelson_agent_running_units", "Units that the agent runs.", "resource", "namespace", "tenant")
-	names := []string{"resource", "namespace", "tenant", "set", "unit"}
-	cpu := s.counter("keelson_container_cpu_seconds_total", "CPU time.", names...)
-	oom := s.counter("keelson_container_oom_events_total", "Processes that the kernel has killed for lack of memory.", names...)
-	memory := s.gauge("keelson_container_memory_bytes", "Working set, or resident memory of processes.", names...)
-	layer := s.gauge("keelson_container_writable_layer_bytes", "Size of what the container has written outside of its mounts.", names...)
+func (e *exporter) addUnits(s *scrape, byRun map[string]agentapi.Measurement) {
 	for w := range e.agent.workers {
 		run, kills := w.running.Load(), w.oomKills.Load()
 		if run == nil && kills == 0 {
@@ -101,42 +109,25 @@ func (e *exporter) addUnits(s scrape, byRun map[string]agentapi.Measurement) {
 		tenant := cmp.Or(unit.GetLabels()[e.agent.cfg.TenantLabel], unit.GetNamespace())
 		labels := []string{w.kind.String(), unit.GetNamespace(), tenant, unit.GetLabels()[SetLabel], unit.GetName()}
 		if kills > 0 { // also while it waits to restart
-			oom.WithLabelValues(labels...).Add(float64(kills))
+			s.oomEvents.WithLabelValues(labels...).Add(float64(kills))
 		}
 		if run == nil {
 			continue
 		}
-		running.WithLabelValues(w.kind.String(), unit.GetNamespace(), tenant).Inc()
+		s.running.WithLabelValues(w.kind.String(), unit.GetNamespace(), tenant).Inc()
 		used, measured := byRun[run.id]
 		if measured {
-			oom.WithLabelValues(labels...) // increase() needs the 0
+			s.oomEvents.WithLabelValues(labels...) // increase() needs the 0
 		}
 		if used.CPU != nil {
-			cpu.WithLabelValues(labels...).Add(used.CPU.Seconds())
+			s.cpu.WithLabelValues(labels...).Add(used.CPU.Seconds())
 		}
 		if used.MemoryBytes != nil {
-			memory.WithLabelValues(labels...).Add(float64(*used.MemoryBytes))
+			s.memory.WithLabelValues(labels...).Add(float64(*used.MemoryBytes))
 		}
 		if used.LayerBytes != nil {
-			layer.WithLabelValues(labels...).Add(float64(*used.LayerBytes))
+			s.layer.WithLabelValues(labels...).Add(float64(*used.LayerBytes))
 		}
-	}
-}
-
-// scrape has the metrics of one request.
-type scrape struct{ *prometheus.Registry }
-
-func (s scrape) gauge(name, help string, labels ...string) *prometheus.GaugeVec {
-	return promauto.With(s).NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
-}
-
-func (s scrape) counter(name, help string, labels ...string) *prometheus.CounterVec {
-	return promauto.With(s).NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
-}
-
-func (s scrape) flag(name, help string, value bool) {
-	if gauge := s.gauge(name, help).WithLabelValues(); value {
-		gauge.Set(1)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
@@ -150,7 +151,9 @@ func (p *preparation) announceRetry(unit kind.Instance) {
 }
 
 // prepareVersion calls the application's function, and cancels it with errUnprepared if the spec changes.
-func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) error {
+func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) (err error) {
+	ctx, span := p.startSpan(ctx, "prepare", unit, p.status(unit).Starts == 0)
+	defer func() { tracing.End(span, err) }()
 	p.env.writer.note(unit)
 	a := p.env.newAttempt(unit)
 	close(a.reported)
@@ -168,7 +171,7 @@ func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) er
 	})
 	stop := a.trackProcesses()
 	defer context.AfterFunc(a.ctx, a.processes.Stop)()
-	err := <-a.callAsync(a.ctx, "Runner.Prepare", a.runner.prepare)
+	err = <-a.callAsync(a.ctx, "Runner.Prepare", a.runner.prepare)
 	stop()
 	if err == nil { // otherwise a run would be stopped for a spec that cannot start
 		_, err = a.probesOf(unit)

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/proctree"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
@@ -103,9 +104,10 @@ func (a *attempt) trackProcesses() (stop func()) {
 	cfg := proctree.Config{
 		Unit:  proctree.Unit{UID: string(a.unit.GetUID()), Name: b.name()},
 		Grace: b.policy.GracePeriod(), Survived: b.survived, Abandon: b.link.shutdown.at(stoppingUnits).done,
-		OOMKilled: b.addOOMKills,
+		OOMKilled: func(count int64) { b.addOOMKills(a.ctx, count) },
 		Unrecorded: func(err error) {
-			b.log.Warn("cannot record the unit's processes; if the agent crashes, its next start will not stop them", zap.Error(err))
+			b.log.Warn("cannot record the unit's processes; if the agent crashes, its next start will not stop them", zap.Error(err),
+				logctx.Field(a.ctx))
 		},
 	}
 	if b.policy.OnLost == Exclusive { // it starts elsewhere when its time has run out, also if the agent is down
@@ -121,7 +123,7 @@ func (a *attempt) trackProcesses() (stop func()) {
 			defer time.AfterFunc(slowStop, func() { b.reportNotReady(closing) }).Stop()
 		}
 		if err := a.processes.Close(); err != nil {
-			b.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err))
+			b.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err), logctx.Field(a.ctx))
 			b.abandoned.Store(true)
 			b.link.shutdown.abandoned.Store(&errSurvived)
 		}
@@ -134,10 +136,10 @@ func (b *binding) survived(processes string) {
 }
 
 // addOOMKills reports processes of the unit that the kernel has killed for lack of memory.
-func (b *binding) addOOMKills(count int64) {
+func (b *binding) addOOMKills(ctx context.Context, count int64) {
 	b.oomKills.Add(count)
 	b.link.oomKills.Add(count)
-	b.log.Warn("the kernel has killed processes of the unit for lack of memory", zap.Int64("processes", count))
+	b.log.Warn("the kernel has killed processes of the unit for lack of memory", zap.Int64("processes", count), logctx.Field(ctx))
 	b.warn(unitstate.ReasonOOMKilled, "The kernel has killed a process of the unit for lack of memory")
 }
 

@@ -24,7 +24,7 @@ type Task[U kind.Instance] struct {
 	// that starts offline gets the latest version that the agent has seen.
 	Unit U
 
-	// Log receives the unit's output. Writes never fail, and never wait for a reader.
+	// Log receives the unit's output. Writes never fail, and never wait for a reader. For the agent's log, use logging.FromContext.
 	Log io.Writer
 
 	// Dir is a scratch directory. It survives restarts, and is removed when the unit ends or is evicted.
@@ -109,5 +109,5 @@ func (t *Task[U]) Restart(why string) {
 // least 8 bytes. Output that may be the beginning of one is held back for up to 100 ms, so a secret that is written more slowly is masked
 // only in part. Long parts of a secret may also be masked where they occur alone.
 //
-// Masking prevents accidents. It covers neither an encoded secret, nor the output of exec, nor what UpdateStatus writes.
+// Masking prevents accidents. It does not cover an encoded secret, the output of exec, what UpdateStatus writes, or logging.FromContext.
 func (t *Task[U]) Mask(secret string) { t.attempt.output.Mask(secret) }

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/undecodable"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
 )
@@ -42,8 +43,9 @@ type worker struct {
 	results     *results
 
 	// The worker's goroutine owns these.
-	previous *outcome   // of the last attempt
-	record   *runRecord // the last content of runFile, or nil
+	lastRun  context.Context // of the current start, once it has run; only for the log
+	previous *outcome        // of the last attempt
+	record   *runRecord      // the last content of runFile, or nil
 }
 
 func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker {
@@ -200,10 +202,11 @@ func (w *worker) execute() outcome {
 	w.preparation.load()
 	for delay, first := minRestartDelay, true; ; first = false {
 		began := time.Now()
+		w.lastRun = w.wanted
 		result, unit := w.start(first)
 		if result.Phase == Failed {
 			w.log.Warn("the unit has failed", zap.String("reason", result.Reason), zap.Int32("exitCode", result.ExitCode),
-				zap.String("error", result.Message))
+				zap.String("error", result.Message), logctx.Field(w.lastRun))
 		}
 		switch {
 		case result.unreported:

@@ -24,6 +24,7 @@ func (c *call) apply(ctx context.Context) (*client.Response, error) {
 		return nil, err
 	}
 	c.applied = true
+	dropTrace(configuration)
 	for {
 		_, err := c.current(ctx)
 		if !apierrors.IsNotFound(err) || c.req.Subresource != "" {

@@ -48,6 +48,7 @@ func (c *call) createFrom(ctx context.Context, make func() (kind.Instance, error
 			return nil, err
 		}
 		name, generateName := obj.GetName(), obj.GetGenerateName()
+		c.noteTrace(ctx, obj, nil)
 		stored, err := c.store(ctx, nil, obj)
 		if err == nil {
 			return &client.Response{Object: stored, Created: true}, nil
@@ -79,6 +80,7 @@ func (c *call) exists(name, generateName string) error {
 
 // newObject takes the client's object through the pipeline, up to the store.
 func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance, error) {
+	keepTrace(obj, nil)
 	if err := c.admitObject(ctx, obj, nil); err != nil {
 		return nil, err
 	}

@@ -96,6 +96,7 @@ func (c *call) deleteInTurn(ctx context.Context, turn *deleteTurn) (*client.Resp
 				resp.Object = marked
 			}
 		case marked != nil:
+			c.noteTrace(ctx, marked, old.obj)
 			resp.Object, err = c.store(ctx, old, marked)
 		case len(c.ops) > 0: // the object's deletion has begun before, perhaps for another reason
 			_, err = c.commit(ctx, old.key, old, c.transaction(old.key, old, cmp.Or(old.stored, old).obj))

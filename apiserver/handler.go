@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 	"github.com/keelson-dev/keelson/internal/conn/unitcall"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // handle serves a request to a kind.Handler.
@@ -149,7 +150,7 @@ func (c *call) invoke(ctx context.Context, serve func(context.Context, kind.Call
 	defer func() {
 		if v := recover(); v != nil {
 			c.server.log.Error("panic in a subresource handler", zap.Stringer("kind", c.kind), zap.String("subresource", c.req.Subresource),
-				zap.Any("panic", v), zap.ByteString("stack", debug.Stack()))
+				zap.Any("panic", v), zap.ByteString("stack", debug.Stack()), logctx.Field(ctx))
 			err = apierrors.NewInternalError(fmt.Errorf("the handler of %s/%s panicked: %v", c.kind, c.req.Subresource, v))
 		}
 	}()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -56,7 +57,8 @@ func (s *Server) transact(ctx context.Context, user authn.User, reqs []*client.R
 			defer func() {
 				<-j.work
 				if v := recover(); v != nil {
-					s.log.Error("panic in a transaction", zap.Int("request", i), zap.Any("panic", v), zap.ByteString("stack", debug.Stack()))
+					s.log.Error("panic in a transaction", zap.Int("request", i), zap.Any("panic", v), zap.ByteString("stack", debug.Stack()),
+						logctx.Field(ctx))
 					j.leave(ctx, i, apierrors.NewInternalError(fmt.Errorf("request %d of the transaction made the server panic: %v", i, v)))
 				}
 			}()

@@ -101,6 +101,7 @@ func (c *call) modify(ctx context.Context, propose proposal) (*client.Response, 
 				stored = obj
 			}
 		} else {
+			c.noteTrace(ctx, obj, old.obj)
 			stored, err = c.store(ctx, old, obj)
 		}
 		if err == nil {
@@ -125,6 +126,9 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	}
 	if err := c.checkVersion(obj, old); err != nil {
 		return nil, err
+	}
+	if c.req.Subresource == "" { // The field manager may see it before carryOver.
+		keepTrace(obj, old)
 	}
 	if err := c.admitObject(ctx, obj, old); err != nil {
 		return nil, err
@@ -287,6 +291,7 @@ func (c *call) carryOver(obj, old kind.Instance, whole bool) {
 	obj.SetResourceVersion(old.GetResourceVersion())
 	obj.SetGeneration(old.GetGeneration())
 	obj.SetSelfLink("")
+	keepTrace(obj, old)
 	if obj.GetUID() == "" {
 		obj.SetUID(old.GetUID())
 	}

@@ -10,13 +10,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
-	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
@@ -37,7 +35,7 @@ type Controller struct {
 	name       string
 	reconciler Reconciler
 	loop       keyLoop
-	tracer     trace.Tracer // may be nil
+	traces     *traces // nil without a TracerProvider
 	running    atomic.Bool
 	manager    *Manager
 	objects    *informer     // of what the keys name; nil: of no one kind
@@ -79,7 +77,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 		return nil, fmt.Errorf("controller %q: %w", name, err)
 	}
 	c := &Controller{
-		name: name, reconciler: r, tracer: tracing.Tracer(m.cfg.TracerProvider, "controller"),
+		name: name, reconciler: r, traces: newTraces(m.cfg.TracerProvider, name),
 		manager: m, histories: map[Key]elapsed.History{}, attached: make(chan struct{}),
 	}
 	c.loop = workloop.New(workloop.Config[Key, Causes]{
@@ -161,9 +159,9 @@ func (c *Controller) Run(ctx context.Context) error {
 // begin adds the trace, the history of timestamps and the trigger to a reconcile's context. The function finishes them.
 func (c *Controller) begin(ctx context.Context, req workloop.Request[Key, Causes]) (context.Context, func(error)) {
 	history := c.history(req.Key)
-	traced, span := c.startSpan(ctx, req.Key, req.Causes)
+	traced, endSpan := c.traces.start(ctx, req.Key, req.Causes)
 	end := func(err error) {
-		tracing.End(span, err)
+		endSpan(err)
 		c.keepHistory(req.Key, &history, err == nil)
 	}
 	return context.WithValue(elapsed.WithHistory(traced, &history), causesKey{}, req.Causes), end

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/kubernetes/unknownfields"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // Definition is a controller of one kind. Create it with [Define]; its fields are optional.
@@ -49,6 +50,7 @@ type Definition[T kind.Instance] struct {
 // If another client has changed the status meanwhile, nothing is written, and reconcile is called again.
 // Stored fields that T lacks are kept, as by [client.Typed.Mutate].
 // A change to any other part of the copy is an error; write the spec and the metadata through the client.
+// logging.FromContext returns its logger.
 //
 // On another cluster, the controller needs the verbs get, list and watch, update on the status, and patch if it has a finalizer.
 func Define[T kind.Instance](t kind.Type[T], reconcile func(ctx context.Context, c client.Client, obj T) (Result, error),
@@ -163,12 +165,16 @@ func (r *objectReconciler) Reconcile(ctx context.Context, key Key) (Result, erro
 	if err != nil {
 		return Result{}, client.IgnoreNotFound(err)
 	}
+	r.controller.traces.link(ctx, obj)
 	deleted := obj.GetDeletionTimestamp() != nil
 	if r.finalizer != "" && (deleted || !slices.Contains(obj.GetFinalizers(), r.finalizer)) {
 		_, err := finalize(ctx, objects, obj, r.finalizer, func(ctx context.Context, obj kind.Instance) error {
 			_, err := r.call(ctx, r.cleanup, obj, keepUnknown)
 			return err
 		}, keepUnknown)
+		if !deleted && err == nil {
+			r.controller.traces.again(key, r.controller.traces.writeOf(nil, obj)) // the function has yet to see that write
+		}
 		return Result{}, err // a new finalizer causes the next reconcile
 	}
 	if deleted {
@@ -199,7 +205,7 @@ func (r *objectReconciler) call(ctx context.Context, f objectFunc, read kind.Ins
 	writeErr := r.writeStatus(ctx, read, obj, keepUnknown)
 	if writeErr != nil && errors.Is(ctx.Err(), context.Canceled) { // the loop does not log an interrupted reconcile
 		r.controller.manager.logger.Warn("a reconcile has ended during a stop, and its status was not written",
-			zap.String("controller", r.controller.name), zap.String("key", display(KeyOf(read))), zap.Error(writeErr))
+			zap.String("controller", r.controller.name), zap.String("key", display(KeyOf(read))), zap.Error(writeErr), logctx.Field(ctx))
 	}
 	switch {
 	case writeErr == nil:

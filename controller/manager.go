@@ -39,7 +39,8 @@ type ManagerConfig struct {
 	// Metrics is told what controllers, queues and informers do while the manager runs (docs/metrics.md); nil means that nothing is counted.
 	Metrics prometheus.Registerer
 
-	// TracerProvider gets a trace for each reconcile, whose span is in the reconciler's context. Nil means none.
+	// TracerProvider gets a span for each reconcile, which is in the reconciler's context. It continues the trace of the write that caused
+	// it: see docs/metrics.md. Nil means none.
 	TracerProvider trace.TracerProvider
 }
 

@@ -9,6 +9,7 @@ import (
 
 // Reconciler makes the world agree with one object. It reads the present state, usually from informers, does what is
 // missing, and returns; it is called again when something changed. The key's object may not exist (any more).
+// logging.FromContext returns its logger.
 type Reconciler interface {
 	Reconcile(ctx context.Context, key Key) (Result, error)
 }

@@ -103,6 +103,7 @@ func From[T kind.Instance](i *Informer[T], keys func(obj T) []Key, where ...Pred
 				cause.Reason, about = Deleted, old
 			}
 			cause.Object, cause.Revision = KeyOf(about), about.GetResourceVersion()
+			write := c.traces.writeOf(old, new)
 			seen := map[Key]struct{}{}
 			for _, obj := range []kind.Instance{old, new} {
 				if obj == nil {
@@ -111,6 +112,7 @@ func From[T kind.Instance](i *Informer[T], keys func(obj T) []Key, where ...Pred
 				for _, key := range keys(as[T](obj)) {
 					if _, ok := seen[key]; !ok {
 						seen[key] = struct{}{}
+						c.traces.add(key, write)
 						c.loop.Add(key, Causes{cause})
 					}
 				}

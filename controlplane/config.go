@@ -147,6 +147,7 @@ type Config struct {
 	Metrics prometheus.Registerer
 
 	// TracerProvider gets OpenTelemetry spans for requests, admission, commits, reconciles and scheduling. Nil means none.
+	// A sampled write leaves its span in the annotation keelson.dev/trace, so that reconciles and runs continue its trace.
 	TracerProvider trace.TracerProvider
 
 	// Self is set by New to refer to this control plane. It may be nil.

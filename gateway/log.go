@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 
 	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 const (
@@ -36,6 +38,6 @@ func (g *Gateway) logFailure(e *exchange, code int, cause error) (id string) {
 	if e.unit != nil {
 		add("agent", g.status(e.unit).Agent)
 	}
-	entry.Write(fields...)
+	entry.Write(append(fields, logctx.Field(r.Context()))...)
 	return id
 }

@@ -9,6 +9,8 @@ import (
 
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // startingDelay is how long a request with Target.Starting still waits. That is enough to learn that its unit cannot be woken, or has
@@ -66,7 +68,8 @@ func (g *Gateway) wakeUnit(ctx context.Context, t *Target) error {
 	if err == nil {
 		return conn.Close()
 	}
-	g.cfg.Logger.Warn("cannot wake a unit", zap.String("unit", path.Join(t.Unit.GetNamespace(), t.Unit.GetName())), zap.Error(err))
+	g.cfg.Logger.Warn("cannot wake a unit", zap.String("unit", path.Join(t.Unit.GetNamespace(), t.Unit.GetName())), zap.Error(err),
+		logctx.Field(ctx))
 	if ctx.Err() != nil {
 		return errStarting
 	}

@@ -107,7 +107,7 @@ func (p *Proxy) openLog(ctx context.Context, namespace, pod string, q url.Values
 		if truth(q, "insecureSkipTLSVerifyBackend") {
 			err = fmt.Errorf("%w (insecureSkipTLSVerifyBackend is not supported: the kubelet needs a valid certificate)", err)
 		}
-		return nil, p.unreachable(t, err)
+		return nil, p.unreachable(ctx, t, err)
 	}
 	return resp, nil
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/linger"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // DefaultPort is where a node agent listens when its node does not say.
@@ -125,7 +126,7 @@ func (p *Proxy) pass(w http.ResponseWriter, r *http.Request, t target) (refused 
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, proxyErr error) {
 			if err = proxyErr; !errors.As(proxyErr, new(apierrors.APIStatus)) {
-				err = p.unreachable(t, proxyErr)
+				err = p.unreachable(r.Context(), t, proxyErr)
 			}
 		},
 	}
@@ -133,11 +134,11 @@ func (p *Proxy) pass(w http.ResponseWriter, r *http.Request, t target) (refused 
 	return refused, err
 }
 
-func (p *Proxy) unreachable(t target, cause error) error {
+func (p *Proxy) unreachable(ctx context.Context, t target, cause error) error {
 	if limit, ok := errors.AsType[*apierrors.StatusError](cause); ok && apierrors.IsTooManyRequests(limit) { // from Config.Dial
 		return limit
 	}
-	p.log.Warn("node agent not reachable", zap.String("node", t.node.Name), zap.Error(cause))
+	p.log.Warn("node agent not reachable", zap.String("node", t.node.Name), zap.Error(cause), logctx.Field(ctx))
 	return apierrors.NewInternalError(fmt.Errorf("the agent of node %s does not answer: %w", t.node.Name, cause))
 }
 

@@ -43,7 +43,7 @@ func (p *Proxy) ask(ctx context.Context, node *corev1.Node, method, path string)
 	}
 	resp, err := p.transport(node).RoundTrip(req)
 	if err != nil {
-		return nil, p.unreachable(t, err)
+		return nil, p.unreachable(ctx, t, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {

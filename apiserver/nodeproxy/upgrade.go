@@ -39,7 +39,7 @@ func (p *Proxy) openSPDY(ctx context.Context, t target, protocol string) (*http.
 	req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"SPDY/3.1"}, "X-Stream-Protocol-Version": {protocol}}
 	resp, err := p.transport(t.node).RoundTrip(req)
 	if err != nil {
-		return nil, p.unreachable(t, err)
+		return nil, p.unreachable(ctx, t, err)
 	}
 	err = upgradeError(resp)
 	if _, ok := resp.Body.(io.ReadWriteCloser); err == nil && !ok {

@@ -295,7 +295,7 @@ func bound(s *metav1.Status) {
 // fail answers with an error. After the answer was begun it can only end the connection.
 func (h *Handler) fail(w *response, r *http.Request, err error) {
 	if w.begun {
-		h.log.Debug("request failed after its answer began", zapPath(r), zapError(err))
+		h.log.Debug("request failed after its answer began", zapPath(r), zapError(err), w.logContext(r))
 	}
 	if w.begun || errors.Is(err, http.ErrAbortHandler) { // which a client with faults has happen
 		panic(http.ErrAbortHandler) // the way to end a connection
@@ -312,7 +312,7 @@ func (h *Handler) fail(w *response, r *http.Request, err error) {
 		s.Code = http.StatusInternalServerError
 	}
 	if s.Code >= 500 && r.Context().Err() == nil { // a client that has left is no failure of the server
-		h.log.Warn("request failed", zapPath(r), zapError(err))
+		h.log.Warn("request failed", zapPath(r), zapError(err), w.logContext(r))
 	}
 	header := w.Header()
 	header.Del("Content-Encoding")
@@ -324,6 +324,6 @@ func (h *Handler) fail(w *response, r *http.Request, err error) {
 	}
 	header.Set("X-Content-Type-Options", "nosniff")
 	if err := h.writeStatus(w, r, int(s.Code), s); err != nil {
-		h.log.Error("status could not be written", zapPath(r), zapError(err))
+		h.log.Error("status could not be written", zapPath(r), zapError(err), w.logContext(r))
 	}
 }

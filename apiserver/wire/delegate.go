@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // Delegate is a version of a group that another server answers for.
@@ -123,7 +124,7 @@ func (h *Handler) delegatedIndex(ctx context.Context, s *served, data []byte) ([
 			err = json.Unmarshal(data, &theirs)
 		}
 		if err != nil {
-			h.log.Debug("OpenAPI of another server", zap.Stringer("version", d.GroupVersion), zap.Error(err))
+			h.log.Debug("OpenAPI of another server", zap.Stringer("version", d.GroupVersion), zap.Error(err), logctx.Field(ctx))
 			continue
 		}
 		if at, ok := theirs.Paths[path]; ok {
@@ -159,7 +160,7 @@ func (h *Handler) v2(ctx context.Context, s *served) *openapi.Document {
 		}
 		data, err := d.Read(ctx, "/openapi/v2")
 		if err != nil {
-			h.log.Debug("OpenAPI of another server", zap.Stringer("version", d.GroupVersion), zap.Error(err))
+			h.log.Debug("OpenAPI of another server", zap.Stringer("version", d.GroupVersion), zap.Error(err), logctx.Field(ctx))
 			continue
 		}
 		others = append(others, openapi.Other{Path: "/" + openapi.Path(d.Group, d.Version), Document: data})

@@ -311,7 +311,8 @@ func (h *Handler) recover(w *response, r *http.Request) {
 		panic(v) // net/http's own way to end a connection
 	}
 	w.panicked = true
-	h.log.Error("panic in a request", zap.String("method", r.Method), zap.String("path", r.URL.Path), zap.Any("panic", v), zap.ByteString("stack", debug.Stack()))
+	h.log.Error("panic in a request", zap.String("method", r.Method), zap.String("path", r.URL.Path), zap.Any("panic", v),
+		zap.ByteString("stack", debug.Stack()), w.logContext(r))
 	if w.begun {
 		panic(http.ErrAbortHandler) // the client must not take half an answer for a whole one
 	}

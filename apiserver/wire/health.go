@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // Check is one part of a server's health.
@@ -111,7 +113,7 @@ func (h *Handler) healthy(r *http.Request, path string, c Check) bool {
 	err := c.Run(r.Context())
 	h.metrics.Checked(path, c.Name, err == nil)
 	if err != nil && !c.Advisory {
-		h.log.Warn("health check failed", zapPath(r), zapError(fmt.Errorf("%s: %w", c.Name, err)))
+		h.log.Warn("health check failed", zapPath(r), zapError(fmt.Errorf("%s: %w", c.Name, err)), logctx.Field(r.Context()))
 	}
 	return err == nil
 }

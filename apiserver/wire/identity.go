@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // Issuer is what there is to say about who makes the tokens of service accounts.
@@ -131,7 +132,7 @@ func (h *Handler) identify(r *http.Request, public bool) (authn.User, error) {
 	if h.cfg.Authenticator != nil {
 		user, ok, err := h.cfg.Authenticator.Authenticate(r)
 		if err != nil {
-			h.log.Debug("bad credentials", zap.String("path", r.URL.Path), zap.Error(err))
+			h.log.Debug("bad credentials", zap.String("path", r.URL.Path), zap.Error(err), logctx.Field(r.Context()))
 			return user, apierrors.NewUnauthorized("Unauthorized")
 		}
 		if ok {

@@ -8,8 +8,10 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
+	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
@@ -48,6 +50,14 @@ func requestAttributes(r *http.Request) trace.SpanStartOption {
 		method = "_OTHER"
 	}
 	return trace.WithAttributes(append(attributes, attribute.String("http.request.method", method))...)
+}
+
+// logContext returns the field with the context for a record about a request. r may be from before startSpan.
+func (w *response) logContext(r *http.Request) zap.Field {
+	if w.span == nil {
+		return logctx.Field(r.Context())
+	}
+	return logctx.Field(trace.ContextWithSpan(r.Context(), w.span))
 }
 
 // endSpan ends the request's span, if it has one. As OpenTelemetry's conventions say, only a 5xx status is a server's failure.

@@ -1,7 +1,6 @@
 package cloud
 
 import (
-	"maps"
 	"slices"
 	"strconv"
 
@@ -9,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // Cleanup is the finalizer that keeps a Service until its load balancer has been deleted.
@@ -74,7 +74,7 @@ func alike(a, b *corev1.Service) bool {
 		spec.Selector, spec.PublishNotReadyAddresses, spec.InternalTrafficPolicy, spec.TrafficDistribution = nil, false, nil, nil
 		return spec
 	}
-	return maps.Equal(a.Annotations, b.Annotations) && equality.Semantic.DeepEqual(outside(a), outside(b))
+	return tracing.SameAnnotations(a.Annotations, b.Annotations) && equality.Semantic.DeepEqual(outside(a), outside(b))
 }
 
 // identities returns the values by which the cloud identifies the nodes.

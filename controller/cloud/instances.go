@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 const (
@@ -127,7 +128,7 @@ func (r *instances) remove(ctx context.Context, node *corev1.Node) error {
 		return client.IgnoreNotFound(err)
 	}
 	r.log.Info("deleting a node whose instance no longer exists", zap.String("node", node.Name),
-		zap.String("providerID", node.Spec.ProviderID))
+		zap.String("providerID", node.Spec.ProviderID), logctx.Field(ctx))
 	r.lifecycle.Event(node, corev1.EventTypeNormal, "DeletingNode", "Deleting node %s because its machine does not exist in the cloud %s any more", node.Name, r.cloud)
 	if err := client.IgnoreNotFound(nodes.Delete(ctx, "", node.Name, client.IfUID(node.UID))); err != nil {
 		r.lifecycle.Event(node, corev1.EventTypeWarning, "DeletingNodeFailed", "Deleting node %s failed: %v", node.Name, err)

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 	"github.com/keelson-dev/keelson/controller/internal/podset"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 const (
@@ -172,7 +173,8 @@ func (r *nodeGroups) grow(ctx context.Context, plan growthPlan, pending []*corev
 	for _, g := range plan.growths {
 		o := g.group
 		size := o.Size + g.by
-		r.log.Info("grow a group of nodes", zap.String("group", o.Name), zap.Int("from", o.Size), zap.Int("to", size), zap.Int("pods", len(g.pods)))
+		r.log.Info("grow a group of nodes", zap.String("group", o.Name), zap.Int("from", o.Size), zap.Int("to", size),
+			zap.Int("pods", len(g.pods)), logctx.Field(ctx))
 		if err := r.provider.ResizeNodeGroup(ctx, o.Name, size); err != nil {
 			r.pause(o.Name)
 			for _, p := range g.pods {
@@ -225,7 +227,8 @@ func (r *nodeGroups) shrink(ctx context.Context, sim Simulation, v *view) error 
 	}
 	var errs []error
 	for _, c := range leave(found, v.leaving, r.cfg.IdleFor, now) {
-		r.log.Info("remove an idle node", zap.String("node", c.node.Name), zap.String("group", c.group.Name), zap.Int("pods", len(c.move)))
+		r.log.Info("remove an idle node", zap.String("node", c.node.Name), zap.String("group", c.group.Name), zap.Int("pods", len(c.move)),
+			logctx.Field(ctx))
 		_, err := client.For(r.client, kind.Node).Mutate(ctx, "", c.node.Name, func(n *corev1.Node) error {
 			if n.UID == c.node.UID && taint(n, Leaving) == nil {
 				n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: Leaving, Value: strconv.FormatInt(now.Unix(), 10), Effect: corev1.TaintEffectNoSchedule})
@@ -312,7 +315,8 @@ func (r *nodeGroups) giveUp(ctx context.Context, v *view) error {
 	var errs []error
 	paused := map[string]bool{}
 	for _, m := range v.late {
-		r.log.Warn("a machine did not become a node in time", zap.String("group", m.group.Name), zap.String("providerID", m.id))
+		r.log.Warn("a machine did not become a node in time", zap.String("group", m.group.Name), zap.String("providerID", m.id),
+			logctx.Field(ctx))
 		if !paused[m.group.Name] {
 			r.pause(m.group.Name)
 			paused[m.group.Name] = true

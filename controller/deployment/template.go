@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // Annotations that kubectl reads and writes.
@@ -84,7 +85,8 @@ func withLabel(labels map[string]string, value string) map[string]string {
 // bookkeeping tells which annotations a Deployment and its sets don't pass to each other.
 func bookkeeping(key string) bool {
 	switch key {
-	case corev1.LastAppliedConfigAnnotation, RevisionAnnotation, historyAnnotation, desiredReplicasAnnotation, maxReplicasAnnotation:
+	case corev1.LastAppliedConfigAnnotation, RevisionAnnotation, historyAnnotation, desiredReplicasAnnotation, maxReplicasAnnotation,
+		tracing.Annotation:
 		return true
 	}
 	return false

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 )
 
@@ -71,7 +72,8 @@ func (w *watched) collect(ctx context.Context, seen kind.Instance, states []owne
 	case !a.remove:
 		return nil
 	}
-	w.collector.logger.Debug("delete", zap.Stringer("kind", w.kind), zap.Stringer("key", controller.KeyOf(obj)), zap.String("propagation", string(a.policy)))
+	w.collector.logger.Debug("delete", zap.Stringer("kind", w.kind), zap.Stringer("key", controller.KeyOf(obj)),
+		zap.String("propagation", string(a.policy)), logctx.Field(ctx))
 	ctx = origin.WithReason(ctx, "its owner was deleted")
 	return w.typed().Delete(ctx, obj.GetNamespace(), obj.GetName(), client.IfUID(obj.GetUID()), ifRevision(obj.GetResourceVersion()), client.Propagation(a.policy))
 }

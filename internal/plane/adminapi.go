@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
@@ -264,7 +265,7 @@ func chooseLeader(members []membership.Member, name string) (membership.Member, 
 
 // record logs what an administrator has done, and adds it to the audit event. Bodies are not audited, since they hold keys and tokens.
 func (c *Core) record(r *http.Request, user authn.User, message, key, value string) {
-	c.log.Info(message, zap.String(key, value), zap.String("by", user.Name))
+	c.log.Info(message, zap.String(key, value), zap.String("by", user.Name), logctx.Field(r.Context()))
 	audit.Annotate(r.Context(), "keelson.dev/"+key, value)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/backup"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // serveBackup sends a new backup.
@@ -24,7 +25,7 @@ func (c *Core) serveBackup(w http.ResponseWriter, r *http.Request, user authn.Us
 	body := &backupResponse{w: w}
 	err := c.Backup(r.Context(), body, backup.Options{Passphrase: request.Passphrase})
 	if err != nil && body.begun {
-		c.log.Warn("the download of a backup has failed", zap.Error(err))
+		c.log.Warn("the download of a backup has failed", zap.Error(err), logctx.Field(r.Context()))
 		panic(http.ErrAbortHandler) // the client must not mistake a partial backup for a complete one
 	}
 	return nil, err

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
@@ -108,7 +109,8 @@ func (v *viewer) listWithInherited(ctx context.Context, q problems.Query) (admin
 	owners := problems.NewOwners(c.As("apiserver"), c.Server.Kinds().Resources())
 	sees := func(o adminapi.ProblemObject) bool { return v.sees(ctx, o) }
 	if list.Inherited, err = owners.Inherit(reading, q, whole.Current, sees); err != nil {
-		c.log.Debug("cannot read the owners of an object that has a problem", zap.Error(err)) // it may name what the user cannot read
+		// The error may name what the user cannot read.
+		c.log.Debug("cannot read the owners of an object that has a problem", zap.Error(err), logctx.Field(ctx))
 		list.Incomplete = cmp.Or(list.Incomplete, "the owners of some objects cannot be read")
 	}
 	list.Inherited = v.redact(ctx, list.Inherited)

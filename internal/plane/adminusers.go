@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/plane/clusterpki"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
 )
@@ -24,7 +25,7 @@ func (c *Core) rememberUser(ctx context.Context, user string, valid time.Duratio
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	if err := c.Credentials.NoteUser(ctx, user, valid); err != nil {
-		c.log.Warn("cannot record the user of a kubeconfig", zap.String("user", user), zap.Error(err))
+		c.log.Warn("cannot record the user of a kubeconfig", zap.String("user", user), zap.Error(err), logctx.Field(ctx))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/telemetry/tracing"
 )
 
 // maintainedPrefix is the prefix of the annotations that the control plane maintains on an agent's object.
@@ -242,7 +243,7 @@ func (k inputKey) same(a, b *inputValue) bool {
 	case a.err != nil || b.err != nil:
 		return a.err != nil && b.err != nil && apierrors.ReasonForError(a.err) == apierrors.ReasonForError(b.err)
 	}
-	return SameSpecAndLabels(k.kind, a.object, b.object) && maps.Equal(k.annotations(a.object), k.annotations(b.object))
+	return SameSpecAndLabels(k.kind, a.object, b.object) && tracing.SameAnnotations(k.annotations(a.object), k.annotations(b.object))
 }
 
 // annotations returns the annotations of an object whose changes are significant.

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -87,7 +88,8 @@ func (h *Handler) join(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	resp, err := h.Admit(ctx, req)
-	log := h.Logger.With(zap.String("member", req.Name), zap.String("address", req.Address), zap.String("from", r.RemoteAddr))
+	log := h.Logger.With(zap.String("member", req.Name), zap.String("address", req.Address), zap.String("from", r.RemoteAddr),
+		logctx.Field(r.Context()))
 	if err != nil {
 		log.Warn("cannot add a control plane", zap.Error(err))
 		fail(err, http.StatusConflict)

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/telemetry/origin"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
@@ -48,7 +49,7 @@ func (l *DeletionLog) Record(ctx context.Context, user authn.User, k *kind.Kind,
 	entry.Write(
 		zap.String("kind", k.Name), zap.Stringer("object", controller.KeyOf(old)), zap.String("uid", string(old.GetUID())),
 		zap.String("user", user.Name), unlessEmpty("controller", name), unlessEmpty("reason", reason),
-		unlessEmpty("owner", owner), unlessEmpty("claim", old.GetLabels()[agentapi.ClaimLabel]),
+		unlessEmpty("owner", owner), unlessEmpty("claim", old.GetLabels()[agentapi.ClaimLabel]), logctx.Field(ctx),
 	)
 }
 

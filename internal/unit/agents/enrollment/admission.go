@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
@@ -59,7 +60,8 @@ func (e *Enrollments) admit(ctx context.Context, c *candidate, d agent.Decision,
 	case err != nil:
 		return err
 	case c.returning:
-		e.Log.Info("admitted an agent whose certificate has expired", zap.String("user", c.id.User()), zap.String("token", c.tokenID))
+		e.Log.Info("admitted an agent whose certificate has expired", zap.String("user", c.id.User()), zap.String("token", c.tokenID),
+			logctx.Field(ctx))
 	case c.replaces():
 		e.reportTakeover(ctx, c)
 	}
@@ -126,5 +128,5 @@ func (e *Enrollments) reportTakeover(ctx context.Context, c *candidate) {
 		LastTimestamp: now,
 	})
 	e.Log.Warn("another machine has taken over an agent's name", zap.String("resource", c.id.Resource), zap.String("name", c.id.Name),
-		zap.String("token", c.tokenID), zap.NamedError("eventError", err))
+		zap.String("token", c.tokenID), zap.NamedError("eventError", err), logctx.Field(ctx))
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/certificate"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/agents/fleet"
 )
@@ -83,7 +84,8 @@ func (e *Enrollments) Restrict(ctx context.Context, req *csr, parsed *x509.Certi
 		delay, err = wait.Jitter(heldInterval, 1), e.decide(ctx, req) // a write triggers an earlier reconcile
 	}
 	if denied, ok := errors.AsType[deniedError](err); ok {
-		e.Log.Info("denied an enrollment", zap.String("user", asked.User()), zap.String("request", req.Name), zap.Error(denied))
+		e.Log.Info("denied an enrollment", zap.String("user", asked.User()), zap.String("request", req.Name), zap.Error(denied),
+			logctx.Field(ctx))
 		if d, ok := errors.AsType[*agentapi.Displacement](err); ok {
 			return "", delay, e.denyDisplaced(ctx, req, d, denied.Error())
 		}
@@ -138,7 +140,8 @@ func (e *Enrollments) decide(ctx context.Context, req *csr) error {
 		}
 	default:
 		if decision, err = e.ask(ctx, c); err != nil {
-			e.Log.Warn("Agents.Enroll failed, so the enrollment is held", zap.String("user", c.id.User()), zap.Error(err))
+			e.Log.Warn("Agents.Enroll failed, so the enrollment is held", zap.String("user", c.id.User()), zap.Error(err),
+				logctx.Field(ctx))
 			decision = agent.Decision{Verdict: agent.Hold, Reason: "the application could not decide: see the control plane's log"}
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
@@ -67,7 +68,7 @@ func (e *Enrollments) hold(ctx context.Context, c *candidate, reason string) err
 			return err
 		}
 		e.Log.Info("holding an enrollment", zap.String("user", c.id.User()), zap.String("request", c.request.Name),
-			zap.String("reason", reason))
+			zap.String("reason", reason), logctx.Field(ctx))
 	case before.Message == reason:
 		return nil
 	case time.Since(before.LastUpdateTime.Time) < heldInterval: // a write triggers another decision, and the reason may differ each time

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/unit/unitstate"
@@ -76,7 +77,7 @@ func (r *Monitor) expire(ctx context.Context, obj kind.Instance, lease *coordina
 	if err == nil && !hasLeft {
 		r.env.Recorder.Event(obj, corev1.EventTypeWarning, unitstate.ReasonLost, "No heartbeat for %s", r.Timeout)
 		r.env.Log.Info("an agent is lost", zap.String("resource", r.Resource), zap.String("name", obj.GetName()),
-			zap.Duration("timeout", r.Timeout))
+			zap.Duration("timeout", r.Timeout), logctx.Field(ctx))
 	}
 	return err == nil, err
 }
@@ -192,7 +193,7 @@ func (r *Monitor) publish(ctx context.Context, obj kind.Instance, lease *coordin
 	}
 	if err == nil && ready && !agent.Ready(obj) {
 		r.env.Recorder.Event(obj, corev1.EventTypeNormal, "AgentReady", "The agent sends heartbeats")
-		r.env.Log.Info("an agent is ready", zap.String("resource", r.Resource), zap.String("name", obj.GetName()))
+		r.env.Log.Info("an agent is ready", zap.String("resource", r.Resource), zap.String("name", obj.GetName()), logctx.Field(ctx))
 	}
 	return err
 }
