@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // guard authorizes and records requests, for all groups of routes.
@@ -40,7 +41,7 @@ func (g *guard) require(r *http.Request, a authz.Attributes, permission string) 
 
 // record logs what an administrator has done, and adds it to the audit event. Bodies are not audited, since they hold keys and tokens.
 func (g *guard) record(r *http.Request, user authn.User, message, key, value string) {
-	g.log.Info(message, zap.String(key, value), zap.String("by", user.Name))
+	g.log.Info(message, zap.String(key, value), zap.String("by", user.Name), logctx.Field(r.Context()))
 	audit.Annotate(r.Context(), "keelson.dev/"+key, value)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/backup"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 )
 
 // KeyRotator replaces the keys that encrypt the stores of all members.
@@ -42,7 +43,7 @@ func (s *Storage) serveBackup(w http.ResponseWriter, r *http.Request, user authn
 	body := &backupResponse{w: w}
 	err := s.Backup(r.Context(), body, backup.Options{Passphrase: request.Passphrase})
 	if err != nil && body.begun {
-		s.log.Warn("the download of a backup has failed", zap.Error(err))
+		s.log.Warn("the download of a backup has failed", zap.Error(err), logctx.Field(r.Context()))
 		panic(http.ErrAbortHandler) // the client must not mistake a partial backup for a complete one
 	}
 	return nil, err
