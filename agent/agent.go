@@ -75,8 +75,8 @@ type Agent struct {
 // and needs no token, reachable control plane or correct clock. If they have expired, Run starts the Stay units and keeps
 // trying to replace them. Only Join replaces a revoked certificate, with Config.Token.
 //
-// A first Join fails if no server responds at all. The agent command of package cli instead waits for a server, and for a name that is in
-// use to become free.
+// With a token, a first Join fails if no server responds at all. With a credential, and in the agent command of package cli, it waits for
+// the cluster, and for a name that is in use to become free. It logs what it waits for, and fails if every server has another secret.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}}
 	a.link = link{kind: cfg.Kind, announced: newLatch(), drainReported: newLatch(), stateChanged: make(chan struct{}, 1)}
@@ -107,6 +107,9 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	}
 	if err := bootstrap.Validate(); err != nil {
 		return err
+	}
+	if bootstrap.HasCredential() && !nodebootstrap.Retries(ctx) { // such an agent may start before its cluster exists
+		ctx, _ = nodebootstrap.WithRetries(ctx)
 	}
 	unlock, err := nodebootstrap.LockDataDir(cfg.DataDir, "agent") // a second process would run every unit again
 	if err != nil {
@@ -166,9 +169,9 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 	serving.Signer, serving.DNSName = agentapi.ServingSigner, agentapi.ServerName
 	return nodebootstrap.Joiner{
 		Name: a.id.Name, TokenSource: `AgentToken or "token create agent"`, Client: own, Serving: serving, DisableCompression: true,
-		WorksOffline: true,
-		OnReenroll:   a.displacement.observe,
-		Check:        func(context.Context, client.Client, bool) error { return nil }, // the control plane guards the name
+		WorksOffline: true, AcceptsCredential: true,
+		OnReenroll: a.displacement.observe,
+		Check:      func(context.Context, client.Client, bool) error { return nil }, // the control plane guards the name
 		Admit: func(ctx context.Context, c client.Client) error {
 			ctx = undecodable.Allow(ctx, a.cfg.Kind) // a default can make the response undecodable
 			if _, err := client.For(c, kind.Untyped(a.cfg.Kind)).Create(ctx, a.cfg.Object, client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {

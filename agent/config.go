@@ -18,17 +18,18 @@ import (
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 )
 
-// Config describes an agent and the control plane that it joins. Servers, CAHash, DataDir, Kind and Object are required,
-// and Token for the first join. Package cli fills it in from the application's parts and flags. Without cli, call app.Parts.FillAgent,
-// which sets Kind and Runners.
+// Config describes an agent and the control plane that it joins. Servers, DataDir, Kind and Object are required. So is
+// either a credential in Token, or CAHash and, for the first join, a token. Package cli fills it in from the application's parts and flags.
+// Without cli, call app.Parts.FillAgent, which sets Kind and Runners.
 type Config struct {
 	// Servers are the URLs of one or more control planes, such as https://10.0.0.1:6443. The agent discovers the others.
 	Servers []string
 
-	// CAHash is the hash of the control plane's CA, from its CAHash method.
+	// CAHash is the hash of the control plane's CA, from its CAHash method. It must be empty with a credential.
 	CAHash string
 
-	// Token is from the control plane's AgentToken method. It is used only while DataDir holds no valid certificate.
+	// Token is a credential from controlplane.AgentCredential, or a token from the control plane's AgentToken method. It is used only while
+	// DataDir holds no valid certificate. It may list several credentials, separated by commas, while the cluster's secret is replaced.
 	Token string
 
 	// DataDir holds the agent's certificates, in the subdirectory pki. It is created with mode 0700. The file agent.lock in it

@@ -9,24 +9,38 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// JoinConfig makes a control plane a member of a running cluster. It requires DataDir, and Listen or Listener: members reach each other
-// on the port of the API. Give all members the same kinds, controllers and other settings.
+// JoinConfig makes a control plane a member of a cluster. It requires DataDir, and Listen or Listener: members reach each other on the
+// port of the API. Give all members the same kinds, controllers and other settings.
 //
-// The control plane starts as a learner, and is ready once it has caught up and become a voter. An interrupted join resumes at the next
-// start. DataDir then records the membership, so later starts need only Dial, and work with an expired token.
+// With the same Servers and Secret, members start in any order. They found a cluster once all of them run and none has data. Until then,
+// Health reports what they wait for. A member with an empty DataDir joins an existing cluster, in the place of any that was at its address.
+//
+// Without Secret, the control plane joins a running cluster with Servers, CAHash and Token. DataDir then records the membership, so later
+// starts need only Dial, and work with an expired token.
+//
+// A control plane that joins starts as a learner, and is ready once it has caught up and become a voter. An interrupted join resumes at the
+// next start.
 type JoinConfig struct {
-	// Servers are URLs of control planes of the cluster; one is enough. They are tried until one responds. A member also uses them to find
-	// the others after they have changed addresses, which needs neither CAHash nor Token.
+	// Servers are URLs of the cluster's control planes, such as https://10.0.0.1:6443. With Secret, they list each member once, including
+	// this one, and no load balancer. Otherwise one is enough. A member also uses them to find the others after they have changed addresses.
 	Servers []string
 
-	// CAHash and Token come from ControlPlane.CAHash and ControlPlane.MemberToken.
+	// Secret comes from NewSecret. It also lets agents join with its AgentCredential. While it is replaced, list the old and the new one,
+	// separated by a comma. It is never stored. Empty means none.
+	Secret string
+
+	// CAHash and Token come from ControlPlane.CAHash and ControlPlane.MemberToken. With Secret, they are needed only to return to the address
+	// of a member that RemoveMember has removed.
 	CAHash, Token string
 
-	// Name is a DNS label that no member has ever had. Empty means the host name with a random suffix.
+	// Name is a DNS label that no member has ever had. Empty means the host name with a random suffix. With Secret, it must be empty, and
+	// the host is the one in Servers.
 	Name string
 
 	// Address is the host:port at which the other members reach this one. Empty means the address that it listens on or, for a
 	// wildcard, the one from which it reaches them. It also applies to a cluster's first control plane, like Dial.
+	//
+	// With Secret, it must be that of one of Servers. Empty then means the one at which the member reaches itself.
 	Address string
 
 	// Dial opens connections to the other members. Nil means TCP.
@@ -93,6 +107,8 @@ func (c *ControlPlane) CheckStop(ctx context.Context, name string) error {
 // RemoveMember permanently removes a control plane from the cluster, whether it runs or not. Its Run returns store.ErrNotMember; delete its
 // DataDir then. RemoveMember fails, with the reason, if the remaining voters would have no quorum. Concurrent calls are safe.
 // If all of them have only just joined, it waits up to a minute, until agents and nodes know one.
+//
+// JoinConfig.Secret no longer lets a control plane join at the member's address, until one has joined there with a MemberToken.
 func (c *ControlPlane) RemoveMember(ctx context.Context, name string) error {
 	return coreOf(c).RemoveMember(ctx, name)
 }

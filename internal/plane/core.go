@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/assembly"
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/internal/host/memlimit"
@@ -106,6 +107,9 @@ type Core struct {
 	replicated chan struct{}        // closed when the store has a name, and so can have other members
 	electing   chan struct{}        // closed when controllers run only with the leader Lease
 
+	secrets clustersecret.Secrets              // of Join.Secret, or nil
+	replica atomic.Pointer[membership.Replica] // nil without them
+
 	nodeToken func(context.Context, time.Duration) (string, error) // see AdmitNodes
 }
 
@@ -134,6 +138,7 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 		changing: make(chan struct{}, 1), replicated: make(chan struct{}), electing: make(chan struct{}),
 	}
 	c.alerts, c.Failures.OnFailure = make(chan struct{}, 1), c.alert
+	c.secrets, _ = clustersecret.Parse(cfg.Join.Secret) // checkJoin has rejected any but the empty one
 	c.offer = storagequota.Offer{Memory: memlimit.Bytes(), Bytes: cfg.StorageQuota}
 	c.budget = c.newBudget()
 	c.setUpMetrics()
@@ -171,7 +176,7 @@ func (c *Core) Ready(ctx context.Context) error {
 	case <-c.stopped:
 		return c.ended()
 	case <-ctx.Done():
-		if reason := c.Failures.Of(versionsComponent); reason != nil {
+		if reason := cmp.Or(c.replica.Load().Waiting(), c.Failures.Of(versionsComponent)); reason != nil {
 			return fmt.Errorf("%w: %w", ctx.Err(), reason)
 		}
 		return ctx.Err()
@@ -182,7 +187,7 @@ func (c *Core) Health() error {
 	if rungroup.IsClosed(c.stopped) {
 		return c.ended()
 	}
-	return errors.Join(c.storeHealth(), c.quotaHealth(), c.misdials.health(), c.Failures.Err())
+	return errors.Join(c.replica.Load().Waiting(), c.storeHealth(), c.quotaHealth(), c.misdials.health(), c.Failures.Err())
 }
 
 func (c *Core) storeHealth() error {

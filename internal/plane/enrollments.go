@@ -51,7 +51,7 @@ func (c *Core) AgentToken(ctx context.Context, k *kind.Kind, valid time.Duration
 
 // joinAuthenticator identifies the machines that ask for a certificate and have no valid one.
 func (c *Core) joinAuthenticator(self client.Client) authn.Authenticator {
-	tokens := bootstrap.Tokens(self)
+	tokens := authn.Union(bootstrap.Tokens(self), c.credentialAuthenticator())
 	return authn.Union(c.agents.Enrollment.ExpiredAuthenticator(tokens), tokens)
 }
 

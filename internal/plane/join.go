@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 	"github.com/keelson-dev/keelson/internal/plane/backup"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
@@ -27,13 +28,19 @@ import (
 // JoinConfig has the fields of controlplane.JoinConfig.
 type JoinConfig struct {
 	Servers       []string
+	Secret        string
 	CAHash, Token string
 	Name          string
 	Address       string
 	Dial          func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-func (j *JoinConfig) joins() bool { return len(j.Servers) > 0 || j.CAHash != "" || j.Token != "" }
+func (j *JoinConfig) joins() bool { return len(j.Servers) > 0 || j.Secret+j.CAHash+j.Token != "" }
+
+// canAsk reports whether the control plane can ask a cluster for a place.
+func (j *JoinConfig) canAsk() bool { return len(j.Servers) > 0 && (j.Secret != "" || j.hasToken()) }
+
+func (j *JoinConfig) hasToken() bool { return j.CAHash != "" && j.Token != "" }
 
 func (j *JoinConfig) isSet() bool {
 	return j.joins() || j.Name != "" || j.Address != "" || j.Dial != nil
@@ -49,6 +56,8 @@ func (c *Config) checkJoin() error {
 		return errors.New("Member is also set: set only one of them")
 	case c.DataDir == "" || !c.serves():
 		return errors.New("a member needs DataDir, and Listen or Listener")
+	case clustersecret.Appears(fmt.Sprint(j.Servers, j.CAHash, j.Token, j.Name, j.Address)): // the errors below quote them
+		return errors.New("a secret or an agents' credential is in another field than Secret: a member needs only Servers and Secret")
 	case j.CAHash != "" && !regexp.MustCompile(`^sha256:[0-9a-fA-F]{64}$`).MatchString(j.CAHash):
 		return fmt.Errorf("CAHash: %q, want sha256:HEX as CAHash returns it", j.CAHash)
 	}
@@ -65,6 +74,9 @@ func (c *Config) checkJoin() error {
 	}
 	if err := membership.CheckName(j.Name); err != nil && j.Name != "" {
 		return fmt.Errorf("Name: %w", err)
+	}
+	if j.Secret != "" {
+		return j.checkSecret()
 	}
 	return nil
 }
@@ -94,6 +106,12 @@ func (c *Core) loadMembership(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if j.Secret != "" {
+		if err := c.startReplica(ctx, state); err != nil {
+			return fmt.Errorf("Join: %w", err)
+		}
+		return nil
+	}
 	if state == nil {
 		if !j.joins() && j.Name == "" {
 			return nil
@@ -107,15 +125,21 @@ func (c *Core) loadMembership(ctx context.Context) error {
 	if err := c.checkGrowth(); err != nil {
 		return fmt.Errorf("%s is the DataDir of a member that joins by token, but %w", c.Dir, err)
 	}
-	complete := len(j.Servers) > 0 && j.CAHash != "" && j.Token != ""
 	switch {
-	case state.CA == "" && !complete:
-		return errors.New("Join: Servers, CAHash and Token are all required until a cluster has accepted this control plane; to give up an unfinished join, empty DataDir")
+	case state.CA == "" && !j.canAsk():
+		return errors.New("Join: without Secret, Servers, CAHash and Token are all required until a cluster has accepted this control plane; " +
+			"to give up an unfinished join, empty DataDir")
 	case state.CA == "":
 		state.Name = cmp.Or(j.Name, state.Name)
 	case j.Name != "" && j.Name != state.Name:
 		return fmt.Errorf("Join: Name is %q, but %s belongs to the member %q", j.Name, c.Dir, state.Name)
 	}
+	return c.resumeMembership(ctx, state)
+}
+
+// resumeMembership updates the member's address, and asks for a place unless the member has been a voter.
+func (c *Core) resumeMembership(ctx context.Context, state *membership.State) error {
+	j := &c.cfg.Join
 	if err := c.openListener(ctx); err != nil {
 		return err
 	}
@@ -127,7 +151,7 @@ func (c *Core) loadMembership(ctx context.Context) error {
 		}
 	}
 	c.member = state
-	if state.Joining && complete {
+	if state.Joining && j.canAsk() {
 		return c.requestJoin(ctx)
 	}
 	return nil
@@ -136,11 +160,10 @@ func (c *Core) loadMembership(ctx context.Context) error {
 // requestJoin retries until the cluster accepts or rejects the request. A control plane that was accepted earlier asks once, in case it has
 // moved since.
 func (c *Core) requestJoin(ctx context.Context) (err error) {
-	j, state := &c.cfg.Join, c.member
-	client := membership.Client{Servers: j.Servers, CAHash: j.CAHash, Token: j.Token, Dial: j.Dial}
+	state := c.member
 	var resp membership.Response
 	rungroup.Retry(ctx, func() bool {
-		resp, err = client.Join(ctx, membership.Request{Name: state.Name, Address: state.Address})
+		resp, err = c.joinAt(ctx, c.cfg.Join.addresses(), membership.Request{Name: state.Name, Address: state.Address})
 		accepted := err == nil || state.CA != ""
 		if accepted || ctx.Err() != nil || errors.As(err, new(membership.Refusal)) {
 			return true
@@ -158,6 +181,18 @@ func (c *Core) requestJoin(ctx context.Context) (err error) {
 	}
 	state.CA, state.Peers = resp.CA, resp.Peers
 	return state.Save(c.Dir)
+}
+
+// joinAt asks for a place once. With a secret, it asks the members at some addresses, and needs a token only after a removal.
+func (c *Core) joinAt(ctx context.Context, addresses []string, req membership.Request) (membership.Response, error) {
+	j := &c.cfg.Join
+	if j.Secret != "" {
+		resp, err := membership.JoinBySecret(ctx, c.secrets, j.Dial, addresses, req)
+		if !errors.Is(err, membership.ErrRemoved) || !j.hasToken() {
+			return resp, err
+		}
+	}
+	return membership.Client{Servers: j.Servers, CAHash: j.CAHash, Token: j.Token, Dial: j.Dial}.Join(ctx, req)
 }
 
 // joinComponent names a join in Health.
@@ -211,11 +246,8 @@ func (c *Core) configureMember(cfg *store.Config) (err error) {
 	state := c.member
 	cfg.Name, cfg.Join, cfg.Promotable = state.Name, state.Joining, c.promotable.Load
 	cfg.Peers = append([]store.Peer{{Name: state.Name, Addr: state.Address}}, state.Peers...)
-	for _, server := range c.cfg.Join.Servers {
-		if u, err := url.Parse(server); err == nil { // checkJoin has validated the URL
-			cfg.Hints = append(cfg.Hints, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
-		}
-	}
+	slices.SortFunc(cfg.Peers, func(a, b store.Peer) int { return cmp.Compare(a.Name, b.Name) }) // founders begin with the same log
+	cfg.Hints = c.cfg.Join.addresses()
 	cfg.Listener, cfg.Dial = c.splitter.Peers(), membership.DialFunc(c.cfg.Join.Dial).Peer
 	cfg.TLS, err = state.TLS(c.cfg.CertificateLifetime)
 	return err
@@ -224,7 +256,7 @@ func (c *Core) configureMember(cfg *store.Config) (err error) {
 // SetServiceCIDRs sets the CIDRs of a control plane that has Services, before Listen. A joining member must not change the cluster's.
 func (c *Core) SetServiceCIDRs(ctx context.Context, own systemobjects.ServiceCIDRs) error {
 	c.ServiceCIDRs = own
-	if c.member == nil || !c.member.Joining {
+	if c.member == nil || (!c.member.Joining && !c.member.Founding) {
 		return nil
 	}
 	if stored := systemobjects.StoredServiceCIDRs(ctx, c.Store); stored.Primary.IsValid() && own != stored {
@@ -236,14 +268,14 @@ func (c *Core) SetServiceCIDRs(ctx context.Context, own systemobjects.ServiceCID
 // finishJoin allows promotion to a voter, now that the start can no longer fail, and waits for it.
 func (c *Core) finishJoin(ctx context.Context) error {
 	c.promotable.Store(true)
-	if c.member == nil || !c.member.Joining {
+	if c.member == nil || (!c.member.Joining && !c.member.Founding) {
 		return nil
 	}
 	if err := membership.AwaitVote(ctx, c.Store); err != nil {
 		return err
 	}
 	c.log.Info("joined the cluster", zap.String("member", c.member.Name), zap.String("address", c.member.Address))
-	c.member.Joining, c.member.Peers = false, nil
+	c.member.Joining, c.member.Founding, c.member.Peers = false, false, nil
 	err := membership.ReserveName(ctx, c.Store)
 	if err == nil {
 		err = c.member.Save(c.Dir)

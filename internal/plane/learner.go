@@ -19,7 +19,7 @@ func (c *Core) catchUp(ctx context.Context) error {
 		return nil
 	}
 	advice := fmt.Sprintf("the cluster removes a learner that has not responded for %s; to resume, start this control plane again "+
-		"with the same DataDir, and with Servers, CAHash and a valid Token in Join", membership.LearnerExpiry)
+		"with the same DataDir, and with Servers, CAHash and a valid Token in Join, or Servers and Secret", membership.LearnerExpiry)
 	for {
 		waiting, cancel := context.WithTimeout(ctx, joinPatience)
 		_, err := c.Store.Revision(waiting)
@@ -45,13 +45,12 @@ func (c *Core) catchUp(ctx context.Context) error {
 // renewJoin repeats this learner's join request, in case its membership expired while the leader could not reach it.
 func (c *Core) renewJoin(ctx context.Context) error {
 	j := &c.cfg.Join
-	if len(j.Servers) == 0 || j.CAHash == "" || j.Token == "" {
+	if !j.canAsk() {
 		return errors.New("one of them is missing now")
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinPatience)
 	defer cancel()
-	client := membership.Client{Servers: j.Servers, CAHash: j.CAHash, Token: j.Token, Dial: j.Dial}
-	_, err := client.Join(ctx, membership.Request{Name: c.member.Name, Address: c.member.Address})
+	_, err := c.joinAt(ctx, j.addresses(), membership.Request{Name: c.member.Name, Address: c.member.Address})
 	return err
 }
 

@@ -105,7 +105,13 @@ func (c *Core) handler() http.Handler {
 	}
 }
 
-func (c *Core) admit(ctx context.Context, req membership.Request) (resp membership.Response, err error) {
+// admit adds a control plane that has a token, with which an operator also lets a removed member back.
+func (c *Core) admit(ctx context.Context, req membership.Request) (membership.Response, error) {
+	return c.addMember(ctx, req, func() error { return membership.Readmit(ctx, c.Store, req.Address) })
+}
+
+// addMember adds a learner, after prepare has succeeded.
+func (c *Core) addMember(ctx context.Context, req membership.Request, prepare func() error) (resp membership.Response, err error) {
 	if err := c.checkGrowth(); err != nil {
 		return resp, membership.Refusal(err.Error())
 	}
@@ -114,6 +120,9 @@ func (c *Core) admit(ctx context.Context, req membership.Request) (resp membersh
 	}
 	err = c.changeMembers(ctx, func() error {
 		if err := c.found(ctx, req.Address); err != nil {
+			return err
+		}
+		if err := prepare(); err != nil {
 			return err
 		}
 		resp, err = membership.Add(ctx, c.Store, req)

@@ -62,6 +62,9 @@ func (c *Core) BecomeReady(ctx context.Context) error {
 	}
 	if ctx.Err() == nil {
 		close(c.ready)
+		if replica := c.replica.Load(); replica != nil {
+			replica.Serving(c.Store.Position().ClusterID)
+		}
 		c.followKeyRotations(ctx)
 		c.announceNewcomers(ctx)
 	}

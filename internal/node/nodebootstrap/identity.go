@@ -115,7 +115,7 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 		return nil, err
 	}
 	id.trust.Store(newTrust("", ""))
-	if saved := id.savedTrust(); saved.knows(cfg.CAHash) {
+	if saved := id.savedTrust(); id.isConfigured(saved) {
 		id.trust.Store(saved)
 	}
 	if _, missing := id.own.Certificate(); id.trusts() || (missing == nil && Joined(cfg.Dir)) {
@@ -148,6 +148,8 @@ func (id *Identity) authenticate(ctx context.Context) (err error) {
 		if err = id.loadCA(ctx); err == nil && id.cfg.Token != "" && id.Rejected(ctx) {
 			err = id.bootstrap(ctx)
 		}
+	case id.cfg.HasCredential():
+		err = id.bootstrap(ctx)
 	case id.cfg.Token != "":
 		if err = id.discoverCA(ctx); err == nil {
 			err = id.bootstrap(ctx)
@@ -166,7 +168,7 @@ func (id *Identity) missingToken() error {
 // loadCA reads the cluster's CAs. It fetches them again if the file is missing or corrupt, or does not know Config.CAHash.
 func (id *Identity) loadCA(ctx context.Context) error {
 	saved := id.savedTrust()
-	if saved.knows(id.cfg.CAHash) {
+	if id.isConfigured(saved) {
 		id.trust.Store(saved)
 		return nil
 	}
@@ -219,11 +221,14 @@ func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 
 // bootstrap trades the token for the node's first certificate, at a cluster that the trusted CAs verify.
 func (id *Identity) bootstrap(ctx context.Context) error {
-	return id.enroll(ctx, https.Config{Token: id.cfg.Token})
+	return id.enroll(ctx, https.Config{})
 }
 
-// enroll is bootstrap with any credentials.
-func (id *Identity) enroll(ctx context.Context, credentials https.Config) error {
+// enroll is bootstrap with a client certificate, if credentials has one.
+func (id *Identity) enroll(ctx context.Context, credentials https.Config) (err error) {
+	if credentials.Token, err = id.bearerToken(ctx, credentials.Certificate != nil); err != nil {
+		return err
+	}
 	c, err := id.connect(credentials)
 	if err != nil {
 		return err
@@ -234,10 +239,13 @@ func (id *Identity) enroll(ctx context.Context, credentials https.Config) error 
 	}
 	err = id.cfg.Joiner.Check(ctx, c, Joined(id.cfg.Dir))
 	if err == nil {
-		err = id.own.Enroll(ctx, c, id.cfg.Token, id.serving)
+		err = id.own.Enroll(ctx, c, credentials.Token, id.serving)
 	}
 	if apierrors.IsUnauthorized(err) && id.cfg.Token == "" {
 		return id.missingToken()
+	}
+	if apierrors.IsUnauthorized(err) && id.cfg.HasCredential() { // members differ while their secret is replaced
+		return apierrors.NewServiceUnavailable(c.Server() + " does not accept the credential: it has another secret")
 	}
 	if apierrors.IsUnauthorized(err) {
 		tokenID, _, _ := strings.Cut(id.cfg.Token, ".")

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/certs/certrotation"
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 )
 
 // Joiner is a node, an agent or a gateway.
@@ -29,6 +30,9 @@ type Joiner struct {
 
 	// WorksOffline is for a joiner that has work stored on its disk. It restarts even if a control plane denies it a new certificate.
 	WorksOffline bool
+
+	// AcceptsCredential is for a joiner whose Config.Token may be the credential of the cluster's secret.
+	AcceptsCredential bool
 
 	// OnReenroll gets the result of each attempt to replace a client certificate that is missing or has expired. It may be nil.
 	OnReenroll func(error)
@@ -75,10 +79,16 @@ func (c *Config) Validate() error {
 	if len(c.Servers) == 0 {
 		return errors.New("Servers: empty, want the URL of the cluster's API, such as https://10.0.0.1:6443")
 	}
+	if clustersecret.Appears(fmt.Sprint(c.Servers, c.CAHash)) { // the errors below quote them
+		return errors.New("Servers or CAHash has a secret or a credential: a credential belongs in Token")
+	}
 	for i, text := range c.Servers {
 		if u, err := url.Parse(text); err != nil || u.Scheme != "https" || u.Host == "" {
 			return fmt.Errorf("Servers[%d]: %q, want a URL such as https://10.0.0.1:6443", i, text)
 		}
+	}
+	if c.HasCredential() {
+		return c.validateCredential()
 	}
 	text, ok := strings.CutPrefix(c.CAHash, "sha256:")
 	if sum, err := hex.DecodeString(text); !ok || err != nil || len(sum) != 32 {

@@ -133,6 +133,11 @@ func (id *Identity) probe(ctx context.Context) (err error) {
 		defer func() { _ = c.Close() }()
 	}
 	_, err = id.fetchTrust(ctx, c, id.servingCA())
+
+	// The machine may have missed a whole rotation of the CA.
+	if errors.As(err, new(x509.UnknownAuthorityError)) && id.cfg.HasCredential() && id.discoverTrust(ctx) == nil {
+		_, err = id.fetchTrust(ctx, c, id.servingCA())
+	}
 	return err
 }
 
@@ -158,7 +163,7 @@ func (id *Identity) replaceCertificates(ctx context.Context) error {
 func (id *Identity) reenroll(ctx context.Context) error {
 	if _, missing := id.own.Certificate(); missing == nil && id.cfg.Joiner.Client.Signer == agentapi.ClientSigner {
 		// The expired certificate proves that this is the same agent. An earlier release ignores it, and uses the token.
-		return id.enroll(ctx, https.Config{Token: id.cfg.Token, Certificate: id.own.Certificate})
+		return id.enroll(ctx, https.Config{Certificate: id.own.Certificate})
 	}
 	if id.cfg.Token == "" {
 		return id.missingToken()

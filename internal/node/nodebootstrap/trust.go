@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -97,6 +98,10 @@ func (id *Identity) fetchTrust(ctx context.Context, c client.Client, serving str
 	if err != nil {
 		return nil, err
 	}
+	return trustIn(m)
+}
+
+func trustIn(m *corev1.ConfigMap) (*trustedCAs, error) {
 	t := newTrust(m.Data[trust.AnchorsKey], m.Data[trust.FormerKey])
 	if len(t.anchors) == 0 {
 		return nil, errors.New("the control plane sent no CA")
@@ -115,6 +120,10 @@ func (id *Identity) discoverCA(ctx context.Context) error {
 
 // discoverTrust verifies the cluster by one CA, and then trusts all CAs that the cluster names.
 func (id *Identity) discoverTrust(ctx context.Context) error {
+	if id.cfg.HasCredential() {
+		_, err := id.prove(ctx)
+		return err
+	}
 	if err := id.discoverCA(ctx); err != nil {
 		return err
 	}

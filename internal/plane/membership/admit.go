@@ -69,32 +69,46 @@ func (h *Handler) join(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), admitTimeout)
 	defer cancel()
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(admitTimeout)) // every server of ours supports it
-	fail := func(err error, refused int) {
-		if !errors.As(err, new(Refusal)) {
-			refused = http.StatusServiceUnavailable
-		}
-		http.Error(w, err.Error(), refused)
-	}
 	if err := checkToken(ctx, h.Store, strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")); err != nil {
-		fail(err, http.StatusUnauthorized)
+		fail(w, err, http.StatusUnauthorized)
 		return
 	}
+	ServeJoin(w, r.WithContext(ctx), h.Admit, h.Logger)
+}
+
+// ServeJoin serves the Request of a control plane that has been authenticated.
+func ServeJoin(w http.ResponseWriter, r *http.Request, admit func(context.Context, Request) (Response, error), log *zap.Logger) {
+	ctx, cancel := context.WithTimeout(r.Context(), admitTimeout)
+	defer cancel()
 	// This keeps the connection from being closed as an idle one. An administrator's request is never rejected.
 	_ = shares.Take(ctx).Admit(shares.Account{Name: "members", Class: shares.Administrator}, shares.Request)
 	var req Request
-	if err := errors.Join(json.NewDecoder(http.MaxBytesReader(w, r.Body, maxMessage)).Decode(&req), CheckName(req.Name)); err != nil || req.Address == "" {
+	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxMessage)).Decode(&req)
+	if err = errors.Join(err, CheckName(req.Name)); err != nil || req.Address == "" {
 		http.Error(w, fmt.Sprintf("want a name and an address: %v", err), http.StatusBadRequest)
 		return
 	}
-	resp, err := h.Admit(ctx, req)
-	log := h.Logger.With(zap.String("member", req.Name), zap.String("address", req.Address), zap.String("from", r.RemoteAddr))
+
+	resp, err := admit(ctx, req)
+	log = log.With(zap.String("member", req.Name), zap.String("address", req.Address), zap.String("from", r.RemoteAddr))
 	if err != nil {
 		log.Warn("cannot add a control plane", zap.Error(err))
-		fail(err, http.StatusConflict)
+		fail(w, err, http.StatusConflict)
 		return
 	}
 	log.Info("added a control plane as a learner")
 	_ = json.NewEncoder(w).Encode(resp) // the client retries
+}
+
+// fail responds with an error. refused is the status of a Refusal.
+func fail(w http.ResponseWriter, err error, refused int) {
+	switch {
+	case errors.Is(err, ErrRemoved):
+		refused = http.StatusGone
+	case !errors.As(err, new(Refusal)):
+		refused = http.StatusServiceUnavailable
+	}
+	http.Error(w, err.Error(), refused)
 }
 
 // CheckName returns an error unless a control plane can join under a name.

@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/internal/certs/trust"
+	"github.com/keelson-dev/keelson/store"
 )
 
 const connectTimeout = 5 * time.Second
@@ -90,14 +92,56 @@ func (c Client) send(req *http.Request, config *tls.Config) ([]byte, error) {
 		return nil, err
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxMessage))
-	if err = errors.Join(err, resp.Body.Close()); err != nil || resp.StatusCode == http.StatusOK {
-		return body, err
+	if err = errors.Join(err, resp.Body.Close()); err != nil {
+		return nil, err
 	}
-	text := fmt.Sprintf("%s: %.500s", resp.Status, bytes.TrimSpace(body))
-	if resp.StatusCode >= http.StatusInternalServerError || resp.StatusCode == http.StatusTooManyRequests {
-		return nil, errors.New(text)
+	return body, errorOf(resp.StatusCode, body)
+}
+
+// errorOf returns the error that a response reports, or nil.
+func errorOf(code int, body []byte) error {
+	text := fmt.Sprintf("%d %s: %.500s", code, http.StatusText(code), bytes.TrimSpace(body))
+	switch {
+	case code == http.StatusOK:
+		return nil
+	case code >= http.StatusInternalServerError || code == http.StatusTooManyRequests:
+		return errors.New(text)
 	}
-	return nil, Refusal(text)
+	return Refusal(text)
+}
+
+// JoinBySecret is like Client.Join, for a replica and the hosts and ports of members.
+func JoinBySecret(ctx context.Context, secrets clustersecret.Secrets, dial DialFunc, addresses []string, req Request) (Response, error) {
+	var errs []error
+	for _, address := range addresses {
+		asking, cancel := context.WithTimeout(ctx, admitTimeout+connectTimeout)
+		var resp Response
+		err := call(asking, secrets, dial, address, Path, req, &resp)
+		cancel()
+		if err == nil || errors.Is(err, ErrRemoved) {
+			return resp, err
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", address, err))
+	}
+	return Response{}, errors.Join(errs...)
+}
+
+// call posts a value to a member, on a connection on which both have proved the secret.
+func call(ctx context.Context, secrets clustersecret.Secrets, dial DialFunc, address, path string, in, out any) error {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	resp, err := secrets.Call(ctx, dial.dial, clustersecret.Request{Address: address, Method: http.MethodPost, Path: path, Body: body})
+	switch {
+	case err != nil:
+		return err
+	case resp.Code == http.StatusGone:
+		return fmt.Errorf("%w: %w", store.ErrNotMember, ErrRemoved)
+	case resp.Code != http.StatusOK:
+		return errorOf(resp.Code, resp.Body)
+	}
+	return json.Unmarshal(resp.Body, out)
 }
 
 // pinned returns a pool with only the certificate in a bundle whose key has the hash.

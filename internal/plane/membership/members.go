@@ -170,7 +170,8 @@ func Check(ctx context.Context, s *store.Store, name string, removed bool) error
 }
 
 // Remove removes a member if the others keep their quorum. The store's leader decides that, together with the change. Check comes first
-// because it fails without a quorum instead of waiting. Remove waits until agents and nodes know another member.
+// because it fails without a quorum instead of waiting. Remove waits until agents and nodes know another member. No replica can take the
+// member's place afterwards; see Readmit.
 func Remove(ctx context.Context, s *store.Store, name string) error {
 	err := Check(ctx, s, name, true)
 	for errors.Is(err, errUndiscovered) && rungroup.Sleep(ctx, time.Second) {
@@ -179,12 +180,17 @@ func Remove(ctx context.Context, s *store.Store, name string) error {
 	if err != nil {
 		return err
 	}
+
+	address, err := exclude(ctx, s, name)
+	if err != nil {
+		return err
+	}
 	removed, err := s.RemoveMemberIfPresent(ctx, name)
 	switch {
 	case name == s.Name() && errors.Is(err, store.ErrNotMember):
 		return nil
 	case errors.Is(err, store.ErrMember):
-		return Refusal(err.Error())
+		return errors.Join(Refusal(err.Error()), Readmit(ctx, s, address))
 	case err == nil && !removed:
 		return fmt.Errorf("%w: %q was just removed by another request", ErrNotFound, name)
 	}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
 )
 
@@ -45,14 +46,14 @@ func (d DialFunc) Peer(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // Splitter shares a listener between the API and the store, which must reach its peers before the API starts and after it has stopped.
-// Until Peers is called, it passes all connections to the API untouched.
+// Until Peers or Secret is called, it passes all connections to the API untouched.
 type Splitter struct {
-	listener   net.Listener
-	api, peers *branch
-	intake     hostnet.Intake // for the API
-	loops      sync.WaitGroup
-	ended      chan struct{} // closed when the listener has failed or was closed
-	err        error         // set before ended is closed
+	listener           net.Listener
+	api, peers, secret *branch
+	intake             hostnet.Intake // for the API
+	loops              sync.WaitGroup
+	ended              chan struct{} // closed when the listener has failed or was closed
+	err                error         // set before ended is closed
 
 	mu      sync.Mutex
 	pending []net.Conn // oldest first
@@ -63,6 +64,7 @@ func Split(listener net.Listener) *Splitter {
 	s := &Splitter{listener: listener, intake: hostnet.NewIntake(), ended: make(chan struct{})}
 	s.api = &branch{splitter: s, conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.peers = &branch{splitter: s, conns: make(chan net.Conn), closed: make(chan struct{})}
+	s.secret = &branch{splitter: s, conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.loops.Go(s.accept)
 	return s
 }
@@ -82,9 +84,18 @@ func (s *Splitter) Peers() net.Listener {
 	return s.peers
 }
 
+// Secret returns the listener of the connections of package clustersecret.
+func (s *Splitter) Secret() net.Listener {
+	s.secret.wanted.Store(true)
+	return s.secret
+}
+
+// shared reports whether the port has another user than the API.
+func (s *Splitter) shared() bool { return s.peers.wanted.Load() || s.secret.wanted.Load() }
+
 // Close closes the listener and the connections that have not been accepted.
 func (s *Splitter) Close() error {
-	err := errors.Join(s.api.Close(), s.peers.Close(), s.closeListener())
+	err := errors.Join(s.api.Close(), s.peers.Close(), s.secret.Close(), s.closeListener())
 	s.loops.Wait()
 	return err
 }
@@ -109,7 +120,7 @@ func (s *Splitter) accept() {
 			s.err = err
 			s.evict(0)
 			return
-		case !s.peers.wanted.Load() && s.api.wanted.Load():
+		case !s.shared() && s.api.wanted.Load():
 			s.api.deliver(conn, nil)
 		default:
 			s.evict(most - 1)
@@ -152,8 +163,10 @@ func (s *Splitter) route(conn net.Conn) {
 	timeout := time.NewTimer(time.Until(deadline))
 	defer timeout.Stop()
 	switch {
-	case first[0] == peerMark:
+	case first[0] == peerMark && s.peers.wanted.Load(): // otherwise the API reports it; see WasPeer
 		s.peers.deliver(conn, timeout.C)
+	case first[0] == clustersecret.Mark:
+		s.secret.deliver(conn, timeout.C)
 	case s.intake.Admit(context.Background()):
 		s.api.deliver(&replayConn{Conn: conn, unread: first}, timeout.C)
 	default:
@@ -161,7 +174,7 @@ func (s *Splitter) route(conn net.Conn) {
 	}
 }
 
-// branch is one of a Splitter's two listeners.
+// branch is one of a Splitter's listeners.
 type branch struct {
 	splitter *Splitter
 	wanted   atomic.Bool
@@ -195,10 +208,10 @@ func (b *branch) Accept() (net.Conn, error) {
 
 func (b *branch) Addr() net.Addr { return b.splitter.Addr() }
 
-// Close also frees the port if the store does not use it.
+// Close also frees the port if only the API uses it.
 func (b *branch) Close() error {
 	b.closing.Do(func() { close(b.closed) })
-	if b.splitter.peers.wanted.Load() {
+	if b.splitter.shared() {
 		return nil
 	}
 	return b.splitter.closeListener()

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -38,9 +39,14 @@ type State struct {
 	// CA is the peer CA's certificate and key, in PEM. It is empty until the cluster has accepted this member.
 	CA string `json:"ca,omitempty"`
 
-	// Joining is set until the member has become a voter. Peers are the other members during that time.
-	Joining bool         `json:"joining,omitempty"`
-	Peers   []store.Peer `json:"peers,omitempty"`
+	// Joining is set until the member has become a voter, and Founding until a founder has first been ready. Peers are the other members
+	// during that time.
+	Joining  bool         `json:"joining,omitempty"`
+	Founding bool         `json:"founding,omitempty"`
+	Peers    []store.Peer `json:"peers,omitempty"`
+
+	// Founders are those of the charter, if this member is one. Another may ask for it at any later time.
+	Founders []store.Peer `json:"founders,omitempty"`
 }
 
 // Load reads the state in a data directory. It returns nil if there is none.
@@ -135,8 +141,20 @@ func NewCA() (string, error) {
 // NewName returns the host name as a DNS label, with a random suffix because a member's name is never used again.
 func NewName() string {
 	host, _ := os.Hostname() // the suffix alone is unique
-	host, _, _ = strings.Cut(strings.ToLower(host), ".")
-	host = regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(host, "-")
+	return nameFor(host)
+}
+
+// NameAt is like NewName, for the host of an address.
+func NameAt(address string) string {
+	host, _, _ := net.SplitHostPort(address) // the suffix alone is unique
+	return nameFor(host)
+}
+
+func nameFor(host string) string {
+	if net.ParseIP(host) == nil {
+		host, _, _ = strings.Cut(host, ".")
+	}
+	host = regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(host), "-")
 	if host = strings.Trim(host[:min(len(host), 40)], "-"); host == "" {
 		host = "member"
 	}
