@@ -124,7 +124,7 @@ func (n *node) complete(f *pflag.FlagSet) (err error) {
 			return fmt.Errorf("--name: %w", err)
 		}
 	}
-	return cmdline.CompleteJoin(n.pkiDir(), &cfg.Servers, &cfg.CAHash)
+	return cmdline.CompleteJoin(n.pkiDir(), &cfg.Servers, &cfg.CAHash, cfg.Token)
 }
 
 // pkiDir returns where keelson.Join keeps the certificates.

@@ -1,9 +1,11 @@
-// Member runs one member of a highly available control plane.
+// Member runs one member of a highly available control plane. All members get the same -servers and secret, and start in any order:
+//
+//	go run ./examples/member -new-secret > secret
+//	go run ./examples/member -secret-file secret -servers https://10.0.0.1:6443,https://10.0.0.2:6443,https://10.0.0.3:6443
 package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -14,12 +16,12 @@ import (
 	"runtime/debug"
 	"strings"
 	"syscall"
-	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/controlplane"
 )
 
 func main() {
@@ -36,37 +38,35 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("member", flag.ExitOnError)
 	flags.StringVar(&cfg.DataDir, "dir", "data", "data directory")
 	flags.StringVar(&cfg.Listen, "listen", "0.0.0.0:6443", "address of the Kubernetes API")
-	flags.StringVar(&cfg.Join.CAHash, "ca-hash", "", "hash of the cluster's CA")
-	flags.Func("token-file", "file with a member token", func(path string) error {
-		token, err := os.ReadFile(path)
-		cfg.Join.Token = strings.TrimSpace(string(token))
-		return err
-	})
-	servers := flags.String("join", "", "URL of a control plane")
+	servers := flags.String("servers", "", "URLs of all members, separated by commas")
+	secretFile := flags.String("secret-file", "secret", "file with the cluster's secret")
+	newSecret := flags.Bool("new-secret", false, "print a new secret, and exit")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	cfg.Join.Servers = strings.Fields(*servers)
+	if *newSecret {
+		_, err := fmt.Fprintln(out, controlplane.NewSecret())
+		return err
+	}
+
+	secret, err := os.ReadFile(*secretFile)
+	if err != nil {
+		return err
+	}
+	cfg.Join = controlplane.JoinConfig{Servers: strings.Split(*servers, ","), Secret: string(secret)}
 	cluster, err := keelson.New(cfg)
 	if err != nil {
 		return err
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return cluster.Run(ctx) })
 	g.Go(func() error {
-		admin, adminErr := cluster.Kubeconfig(ctx) // waits for quorum
-		urls, urlsErr := cluster.Servers(ctx)
-		hash, hashErr := cluster.CAHash(ctx)
-		token, tokenErr := cluster.MemberToken(ctx, time.Hour)
-		if err := errors.Join(adminErr, urlsErr, hashErr, tokenErr); err != nil {
+		admin, err := cluster.Kubeconfig(ctx) // waits for the other members
+		if err != nil {
 			return err
 		}
-		tokenFile := filepath.Join(cfg.DataDir, "token") // not printed, since it gives access to everything
-		if err := os.WriteFile(tokenFile, []byte(token), 0o600); err != nil {
-			return err
-		}
-		_, err := fmt.Fprintf(out, "-join %s -ca-hash %s -token-file %s\n", urls[0], hash, tokenFile)
-		return errors.Join(err, admin.Write(filepath.Join(cfg.DataDir, "kubeconfig")))
+		return admin.Write(filepath.Join(cfg.DataDir, "kubeconfig"))
 	})
 	return g.Wait()
 }

@@ -1,10 +1,10 @@
 package main
 
 import (
-	"bufio"
+	"bytes"
 	"context"
-	"errors"
 	"io"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -15,26 +15,35 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 // TestThreeMembers follows docs/high-availability.md: what is written at one member is read at another after the
 // first has stopped.
 func TestThreeMembers(t *testing.T) {
 	t.Chdir(t.TempDir())
-	stop, clients := map[string]func() error{}, map[string]*https.Client{}
-	var join []string
+	var secret bytes.Buffer
+	require.NoError(t, run(t.Context(), []string{"-new-secret"}, &secret))
+	require.NoError(t, os.WriteFile("secret", secret.Bytes(), 0o600))
+	addresses := map[string]string{}
+	var servers []string
 	for _, name := range []string{"a", "b", "c"} {
+		addresses[name] = testport.Reserve(t).String()
+		servers = append(servers, "https://"+addresses[name])
+	}
+
+	stop, clients := map[string]func() error{}, map[string]*https.Client{}
+	for name, address := range addresses {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		args := append([]string{"-dir", name, "-listen", "127.0.0.1:0"}, join...)
-		printed, out := io.Pipe()
-		go func() { done <- errors.Join(run(ctx, args, out), out.Close()) }()
+		args := []string{"-dir", name, "-listen", address, "-servers", strings.Join(servers, ",")}
+		go func() { done <- run(ctx, args, io.Discard) }()
 		stop[name] = sync.OnceValue(func() error { cancel(); return <-done })
 		t.Cleanup(func() { require.NoError(t, stop[name]()) })
-		line, err := bufio.NewReader(printed).ReadString('\n')
-		require.NoError(t, err)
-		join = strings.Fields(line)
+	}
+	for name := range addresses {
 		require.Eventually(t, func() bool {
+			var err error
 			clients[name], err = https.FromKubeconfig(name + "/kubeconfig")
 			return err == nil
 		}, 2*time.Minute, 10*time.Millisecond)

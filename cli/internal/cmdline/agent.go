@@ -31,7 +31,10 @@ A second signal, or closing the terminal, stops the work within its grace period
 A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`,
 		Example: app.Example(
 			`# The file has the output of "token create agent", or only its token.`,
-			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
+			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token",
+			"",
+			`# With the output of "token credential", the agent can start before the servers.`,
+			"$0 agent --data-dir ./agent --join https://a:6443,https://b:6443,https://c:6443 --token-file ./credential"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return app.runAgent(cmd, metricsAddress) },
 	}
 	f := cmd.Flags()
@@ -75,7 +78,7 @@ func completeAgent(cfg *agent.Config, name string, extra map[string]string) erro
 	case cfg.DataDir == "":
 		return errors.New("--data-dir is required, to keep the agent's identity")
 	}
-	if err := CompleteJoin(agentPKI(cfg), &cfg.Servers, &cfg.CAHash); err != nil {
+	if err := CompleteJoin(agentPKI(cfg), &cfg.Servers, &cfg.CAHash, cfg.Token); err != nil {
 		return err
 	}
 	if name = cmp.Or(name, cfg.Object.GetName(), nodebootstrap.SavedName(agentPKI(cfg))); name == "" {

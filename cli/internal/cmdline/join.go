@@ -11,21 +11,27 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 )
 
 var caHashForm = regexp.MustCompile(`^sha256:[0-9a-fA-F]{64}$`)
 
 // CompleteJoin fills --join and --ca-hash, if they are empty, from the certificate directory of an agent or node that has joined before.
-func CompleteJoin(pkiDir string, servers *[]string, caHash *string) error {
+// A credential in token takes the place of the hash.
+func CompleteJoin(pkiDir string, servers *[]string, caHash *string, token string) error {
 	savedServers, savedHash := nodebootstrap.Saved(pkiDir)
 	if len(*servers) == 0 {
 		*servers = savedServers
 	}
-	*caHash = cmp.Or(*caHash, savedHash)
-	switch {
-	case len(*servers) == 0:
+	if len(*servers) == 0 {
 		return errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")
+	}
+	if clustersecret.Appears(token) {
+		return nil
+	}
+
+	switch *caHash = cmp.Or(*caHash, savedHash); {
 	case *caHash == "":
 		return errors.New(`--ca-hash is required for the first join: put the output of "token create" in the file of --token-file`)
 	case !caHashForm.MatchString(*caHash):

@@ -8,6 +8,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// ClusterSecret is the setting that has the secret of the members. It has a variable and a flag for a file, but no flag for its value.
+const ClusterSecret = "cluster-secret"
+
 // secretName matches the names of flags that take a credential, including the application's.
 var secretName = regexp.MustCompile(`(^|-)(token|passphrase|password|secret|key)$`)
 
@@ -15,8 +18,10 @@ var secretName = regexp.MustCompile(`(^|-)(token|passphrase|password|secret|key)
 // includes those of the other commands, since a server and an agent on one machine often share a file of variables.
 // Variables that set no flag, such as the keys of the AWS SDK, stay: the application may read them later.
 func (app *App) unsetSecrets(cmd *cobra.Command) {
-	unset := func(flag string) { _ = os.Unsetenv(app.Variable(flag)) }            // fails only for a name that no variable can have
-	for _, name := range []string{"backup-passphrase", "backup-url", "restore"} { // a URL may have a password or a signature
+	unset := func(flag string) { _ = os.Unsetenv(app.Variable(flag)) } // fails only for a name that no variable can have
+
+	// A URL may have a password or a signature.
+	for _, name := range []string{ClusterSecret, "backup-passphrase", "backup-url", "restore"} {
 		unset(name)
 	}
 	walk(cmd.Root(), func(other *cobra.Command) {

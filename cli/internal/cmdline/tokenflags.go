@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 )
 
 // SecretFlags defines --NAME for a token, and --NAME-file, which keeps it out of the process list. Both also take the whole line that
@@ -87,9 +89,9 @@ func hasMemberLine(flag *pflag.Flag, variable string) bool {
 // tokens matches join tokens and member tokens. The first group is not secret.
 var tokens = regexp.MustCompile(`\b([a-z0-9]{6}\.)(?:[a-z0-9]{16}|[a-z0-9]{26})\b`)
 
-// redactTokens redacts an error that quotes a value which may accidentally contain a token.
+// redactTokens redacts an error that quotes a value which may accidentally contain a token or a secret.
 func redactTokens(err error) error {
-	if text := tokens.ReplaceAllString(err.Error(), "${1}***"); text != err.Error() {
+	if text := tokens.ReplaceAllString(clustersecret.Redact(err.Error()), "${1}***"); text != err.Error() {
 		return errors.New(text)
 	}
 	return err

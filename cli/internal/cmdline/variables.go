@@ -13,7 +13,7 @@ import (
 // warnOfMistypedVariables reports the variables with the application's prefix that set no flag, but resemble one that does. They are not an
 // error, since the application may read variables of its own.
 func (app *App) warnOfMistypedVariables(cmd *cobra.Command) {
-	known := []string{app.Variable("backup-passphrase")}
+	known := []string{app.Variable("backup-passphrase"), app.Variable(ClusterSecret)}
 	walk(cmd.Root(), func(other *cobra.Command) {
 		other.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, app.Variable(f.Name)) })
 	})

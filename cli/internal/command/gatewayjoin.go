@@ -79,7 +79,7 @@ func (j *gatewayJoin) complete() error {
 		}
 		j.cfg.Name = strings.ToLower(host)
 	}
-	return cmdline.CompleteJoin(j.pki(), &j.cfg.Servers, &j.cfg.CAHash)
+	return cmdline.CompleteJoin(j.pki(), &j.cfg.Servers, &j.cfg.CAHash, j.cfg.Token)
 }
 
 func (j *gatewayJoin) pki() string { return gatewayapi.CertificateDir(j.cfg.DataDir) }

@@ -54,6 +54,9 @@ func (p *Program) serverCommand() *cobra.Command {
 		Example: p.example(
 			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --hosts api.example.com --backup-dir /mnt/backups",
 			"",
+			`# Run one of three members, with the output of "token secret" in a file. All get the same flags.`,
+			"$0 server --listen 0.0.0.0:6443 --join https://a:6443,https://b:6443,https://c:6443 --cluster-secret-file ./secret",
+			"",
 			`# Add a member, with the output of "token create member" in a file.`,
 			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -270,6 +273,10 @@ func (s *server) inviteAgents(ctx context.Context, plane Plane) error {
 		return nil
 	}
 	out, agent, variable := s.cmd.OutOrStdout(), s.commands.Agent, s.Variable("token")
+	if s.Config.Join.Secret != "" {
+		fmt.Fprintf(out, "%ss join with the same --join, and the output of \"%s token credential\" in %s\n", agent.Name(), s.Name, variable)
+		return nil
+	}
 	if !isTerminalFile(out) {
 		fmt.Fprintf(out, "%ss join with the output of \"%s token create agent\" in %s\n", agent.Name(), s.Name, variable)
 		return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -58,6 +59,7 @@ func (s *server) defineMemberFlags(f *pflag.FlagSet) {
 		cmdline.Needs(f, name, "join")
 	}
 	cmdline.Needs(f, "join", "data-dir")
+	cmdline.LaterFlags(s.cmd, func(f *pflag.FlagSet) { s.secretFlag(f, &join.Secret) })
 }
 
 func (s *server) defineBackupFlags(f *pflag.FlagSet) {
@@ -117,7 +119,10 @@ func (s *server) complete() error {
 			return err
 		}
 	}
-	if s.restore != "" && len(cfg.Join.Servers) > 0 {
+	if err := s.completeSecret(); err != nil {
+		return err
+	}
+	if s.restore != "" && len(cfg.Join.Servers) > 0 && cfg.Join.Secret == "" {
 		return errors.New("--restore starts a cluster, and --join enters one: restore one control plane, and let the others join it")
 	}
 	if s.holdVersion < 0 {
@@ -142,6 +147,21 @@ func (s *server) complete() error {
 	}
 	if backups.Passphrase != strings.TrimSpace(backups.Passphrase) { // trimming it would lock out the existing backups
 		fmt.Fprintln(s.cmd.ErrOrStderr(), "Warning: the passphrase of backups begins or ends with white space, which a restore needs too")
+	}
+	return nil
+}
+
+// completeSecret checks the flags of a member that starts from a secret.
+func (s *server) completeSecret() error {
+	join := s.Config.Join
+	if join.Secret == "" {
+		return nil
+	}
+	if len(join.Servers) == 0 {
+		return errors.New("the cluster's secret needs --join, with the URL of each member including this one")
+	}
+	if _, err := clustersecret.ParseCredentials(join.Token); err == nil { // for an agent that shares this environment
+		join.Token = ""
 	}
 	return nil
 }

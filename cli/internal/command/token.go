@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
@@ -35,8 +36,10 @@ const (
 )
 
 func (p *Program) tokenCommand() *cobra.Command {
-	return group("token", "Create, list and revoke the tokens with which machines join, or create one for the dashboard",
+	cmd := group("token", "Create, list and revoke the tokens with which machines join, or create one for the dashboard",
 		p.tokenCreate(), p.tokenList(), p.tokenRevoke())
+	cmdline.LaterCommands(cmd, p.tokenSecret(), p.tokenCredential())
+	return cmd
 }
 
 // joiners returns the kinds of machines that can join, as "token create" names them.
@@ -243,6 +246,9 @@ func (p *Program) tokenRevoke() *cobra.Command {
 				return err
 			}
 			return r.done("revoked all member tokens")
+		}
+		if clustersecret.Appears(args[0]) {
+			return usagef("a secret and its credential cannot be revoked: restart the servers with another secret")
 		}
 		id := tokenID(args[0])
 		if len(id) == bootstrapIDLength {

@@ -29,7 +29,6 @@ var directAccess = map[string][]string{
 	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteOwned", "kubelet/volume:file"},
 	"discarded at the next start if unreadable":   {"runtime/process:writeFile"},
 	"processes do not outlive a power cut":        {"internal/unit/proctree:create", "examples/jobs:run"},
-	"a token that each start replaces":            {"examples/member:run"},
 	"examples that run no pods and mount nothing": {"examples/kvstore", "examples/operator", "examples/simulate", "examples/vms"},
 }
 
