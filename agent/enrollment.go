@@ -17,7 +17,8 @@ type Enrollment struct {
 	// Name is the name that the machine asks for.
 	Name string
 
-	// TokenID is the part of its token before the dot. It is empty if a Returning agent has no usable token.
+	// TokenID is the part of its token before the dot, or "system:agent-credential:" and an ID for a credential. It is empty if a
+	// Returning agent has no usable token.
 	TokenID string
 
 	// Labels are the reserved labels that the token confers. For a Returning agent, they are those of its first enrollment.

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 // helpSite is a cluster with the objects that the examples in the help refer to.
@@ -115,6 +116,8 @@ func newHelpSite(t *testing.T) *helpSite {
 		require.NoError(t, os.WriteFile(name, fmt.Appendf(nil, helpTask, "web"), 0o600))
 	}
 	require.NoError(t, os.WriteFile("passphrase", []byte("correct horse"), 0o600))
+	s.values["./secret"], s.values[":6443"] = write(t, controlplane.NewSecret()), testport.Reserve(t).String()
+	s.values["https://a:6443,https://b:6443,https://c:6443"] = "https://" + s.values[":6443"]
 	s.startCluster()
 	s.start("", "agent --name rack-1 --data-dir rack-1 "+s.do("token create agent"))
 	s.await("enrollment approve rack-1", "rack-1")

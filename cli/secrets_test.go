@@ -46,3 +46,29 @@ func TestChildrenInheritNoCredentials(t *testing.T) {
 		})
 	}
 }
+
+func TestClusterSecret(t *testing.T) {
+	secret := run(t, "token secret").succeeds(t)
+	credential := run(t, "token credential --cluster-secret-file "+write(t, secret)).succeeds(t)
+	run(t, "token credential").fails(t, 2, "KEELSON_CLUSTER_SECRET")
+	run(t, "token credential --cluster-secret-file "+write(t, credential)).fails(t, 1, "it is the agents' credential")
+	run(t, "token credential --cluster-secret-file "+secret).fails(t, 2, "keelson-secret-1-***")
+	t.Setenv("KEELSON_CLUSTER_SECRET_FILE", write(t, secret))
+	require.Equal(t, credential, run(t, "token credential").succeeds(t))
+	t.Setenv("KEELSON_CLUSTER_SECRET_FILE", "")
+
+	// A server that ignored the variable would start a cluster of its own.
+	t.Setenv("KEELSON_CLUSTER_SECRET", secret)
+	require.Contains(t, run(t, "server --data-dir "+t.TempDir()).wait().stderr.String(), "secret needs --join")
+
+	// A server and an agent share their variables.
+	t.Setenv("KEELSON_CLUSTER_SECRET", secret)
+	t.Setenv("KEELSON_TOKEN", credential)
+	app := farm()
+	commands := cli.New(app)
+	commands.Server.RunE = func(*cobra.Command, []string) error { return nil }
+	require.Zero(t, cmdline.Execute(t.Context(), commands.Root, strings.Fields("server --data-dir d --join https://a")))
+	require.Equal(t, secret, app.Config.Join.Secret)
+	require.Empty(t, app.Config.Join.Token)
+	require.Empty(t, os.Getenv("KEELSON_CLUSTER_SECRET"))
+}

@@ -131,7 +131,7 @@ func (c *Core) serveSecret(ctx context.Context) error {
 
 	server := &http.Server{
 		Handler: http.HandlerFunc(c.serveSecretRequest), ErrorLog: errorLog,
-		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Second, MaxHeaderBytes: 8 << 10,
+		ReadTimeout: 10 * time.Second, IdleTimeout: time.Second, MaxHeaderBytes: 8 << 10,
 	}
 	connections := min(maxSecretConnections, max(c.maxConnections()/4, 2*store.MaxMembers))
 	budget := shares.New(shares.Config{Memory: minSharedMemory, Connections: connections, Logger: c.log.Named("limits")})

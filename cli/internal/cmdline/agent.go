@@ -28,13 +28,11 @@ func (app *App) AgentCommand() *cobra.Command {
 		Short: "Join this machine to a cluster, and run its share of the work",
 		Long: `Join this machine to a cluster, and run its share of the work until SIGINT or SIGTERM.
 A second signal, or closing the terminal, stops the work within its grace period. A third kills it and exits.
-A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`,
+A restart with the same --data-dir needs neither --join, --ca-hash nor a token.
+If the servers have a secret, the output of "token credential" replaces both the token and --ca-hash.`,
 		Example: app.Example(
 			`# The file has the output of "token create agent", or only its token.`,
-			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token",
-			"",
-			`# With the output of "token credential", the agent can start before the servers.`,
-			"$0 agent --data-dir ./agent --join https://a:6443,https://b:6443,https://c:6443 --token-file ./credential"),
+			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return app.runAgent(cmd, metricsAddress) },
 	}
 	f := cmd.Flags()

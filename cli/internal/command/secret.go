@@ -25,7 +25,7 @@ func (p *Program) tokenSecret() *cobra.Command {
 		Short: "Generate the secret from which the members of a cluster start",
 		Long: `Generate the secret from which the members of a cluster start, and print it. That needs no running cluster.
 Give it to every server, with the URLs of all of them in --join. It gives access to everything.`,
-		Example: p.example("$0 token secret > secret"),
+		Example: p.example("$0 token secret"),
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), controlplane.NewSecret())
@@ -41,7 +41,7 @@ func (p *Program) tokenCredential() *cobra.Command {
 		Short: "Derive the agents' credential from the cluster's secret",
 		Long: `Derive the agents' credential from the cluster's secret, and print it. That needs no running cluster.
 Agents take it in place of a token, and need no --ca-hash with it. It cannot add a member.`,
-		Example: p.example("$0 token credential --cluster-secret-file secret > credential"),
+		Example: p.example("$0 token credential --cluster-secret-file ./secret"),
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			variable := p.Variable(cmdline.ClusterSecret)

@@ -55,7 +55,7 @@ func (p *Program) serverCommand() *cobra.Command {
 			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --hosts api.example.com --backup-dir /mnt/backups",
 			"",
 			`# Run one of three members, with the output of "token secret" in a file. All get the same flags.`,
-			"$0 server --listen 0.0.0.0:6443 --join https://a:6443,https://b:6443,https://c:6443 --cluster-secret-file ./secret",
+			"$0 server --data-dir ./data --listen :6443 --join https://a:6443,https://b:6443,https://c:6443 --cluster-secret-file ./secret",
 			"",
 			`# Add a member, with the output of "token create member" in a file.`,
 			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),

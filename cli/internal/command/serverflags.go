@@ -153,7 +153,7 @@ func (s *server) complete() error {
 
 // completeSecret checks the flags of a member that starts from a secret.
 func (s *server) completeSecret() error {
-	join := s.Config.Join
+	join := &s.Config.Join
 	if join.Secret == "" {
 		return nil
 	}

@@ -67,7 +67,7 @@ type loggedReason struct {
 // NewReplica takes the state in cfg.Dir, which is nil if there is none, and whether that directory has held a store.
 func NewReplica(cfg ReplicaConfig, state *State, hasStore bool) *Replica {
 	r := &Replica{cfg: cfg, self: report{Instance: rand.Text(), Servers: slices.Sorted(slices.Values(cfg.Servers)), HasData: hasStore}}
-	if state != nil {
+	if state != nil && state.CA != "" {
 		r.publish(state)
 	}
 	return r
@@ -160,10 +160,9 @@ func (r *Replica) findSelf(ctx context.Context) (address string, wait, err error
 // replica has a store already. state is that of an earlier attempt, or nil. Call Locate first.
 func (r *Replica) Settle(ctx context.Context, state *State) (*State, error) {
 	if self, _ := r.snapshot(); !self.HasData {
-		if state == nil {
-			state = &State{Name: NameAt(self.Address), Joining: true}
+		if state == nil || state.Address != self.Address { // it may be a copy of another replica's
+			state = &State{Name: NameAt(self.Address), Address: self.Address, Fixed: true, Joining: true}
 		}
-		state.Address, state.Fixed = self.Address, true
 		if err := r.save(state); err != nil {
 			return nil, err
 		}
