@@ -27,7 +27,7 @@ linters:
         path: ^apiserver/packed/
         text: "SA1019: .*compress/s2" # the format of stored objects
       - linters: [staticcheck]
-        path: ^(agent/(agent|backend|config|machineports|runner|supervisor)|internal/plane/(systemobjects/reconciler|join|learner|quota|run)|internal/unit/agents/(pools|declared|demand|sets|unitkind)|internal/node/nodebootstrap/joiner|proxy/unitproxy/unitproxy|reconcile/config|runtime/command|scheduler/spec)\.go$
+        path: ^(agent/(agent|backend|config|machineports|runner|supervisor)|internal/plane/(systemobjects/reconciler|join|learner|quota|run|secret)|internal/unit/agents/(pools|declared|demand|sets|unitkind)|internal/node/nodebootstrap/(credential|joiner)|proxy/unitproxy/unitproxy|reconcile/config|runtime/command|scheduler/spec)\.go$
         text: ST1005 # these errors start with the name of a configuration field
       - linters: [unused]
         path: ^scheduler/(plugins|internal/podsonly)/

@@ -29,8 +29,8 @@ type JoinConfig struct {
 	// separated by a comma. It is never stored. Empty means none.
 	Secret string
 
-	// CAHash and Token come from ControlPlane.CAHash and ControlPlane.MemberToken. With Secret, they are needed only to return to the address
-	// of a member that RemoveMember has removed.
+	// CAHash and Token come from ControlPlane.CAHash and ControlPlane.MemberToken. With Secret, they are needed only to return to the
+	// address of a member that RemoveMember has removed.
 	CAHash, Token string
 
 	// Name is a DNS label that no member has ever had. Empty means the host name with a random suffix. With Secret, it must be empty, and

@@ -20,7 +20,6 @@ var suites = map[string][]string{
 	},
 	"internal/tests/outages": {
 		"gateway", "internal/plane/problems", "internal/unit/gatewayapi", "internal/unit/gateways", "internal/conn/tunnel",
-		"internal/certs/clustersecret", "internal/plane/membership",
 	},
 	"internal/tests/controllers": {
 		"controller", "controller/accounttoken", "controller/bootstraptoken", "controller/certificate", "controller/clusterinfo",

@@ -53,9 +53,10 @@ func (j *JoinConfig) checkSecret() error {
 	addresses := j.addresses()
 	switch {
 	case len(addresses) == 0 || len(addresses) > store.MaxMembers:
-		return fmt.Errorf("Servers has %d URLs: with Secret, want that of each member including this one, up to %d", len(addresses), store.MaxMembers)
+		return fmt.Errorf("Servers has %d URLs: with Secret, want that of each member including this one, up to %d",
+			len(addresses), store.MaxMembers)
 	case j.Name != "":
-		return errors.New("Name is set, but a member with Secret names itself, since it needs a new name after it has lost its disk: unset it")
+		return errors.New("Name is set, but a member with Secret names itself, since it needs a new name for each disk: unset it")
 	case j.Address != "" && !slices.Contains(addresses, j.Address):
 		return fmt.Errorf("Address: %q, want one of %q, which Servers lists", j.Address, addresses)
 	case (j.CAHash == "") != (j.Token == ""):
@@ -63,7 +64,7 @@ func (j *JoinConfig) checkSecret() error {
 	}
 	for i, address := range addresses {
 		if isWildcardAddress(address) || slices.Index(addresses, address) != i {
-			return fmt.Errorf("Servers[%d]: %q: with Secret, want each member once, at a host and a port that the others can connect to", i, j.Servers[i])
+			return fmt.Errorf("Servers[%d]: %q: with Secret, want each member once, at an address that the others can reach", i, j.Servers[i])
 		}
 	}
 	return nil

@@ -70,7 +70,8 @@ var request = Request{Address: "a:6443", Method: http.MethodGet, Path: "/"}
 func TestListsNeedOneCommonSecret(t *testing.T) {
 	old, next := New(), New()
 	_, common := mustParse(t, next)
-	for _, lists := range [][2]string{{next, next}, {next, old + "," + next}, {old + "," + next, next}, {next + "," + old, old + "," + next}} {
+	both := old + "," + next
+	for _, lists := range [][2]string{{next, next}, {next, both}, {both, next}, {next + "," + old, both}} {
 		secrets, credentials := mustParse(t, lists[0])
 		theirs, _ := mustParse(t, lists[1])
 		s := newServer(theirs)

@@ -29,7 +29,7 @@ func (c *Config) HasCredential() bool { return clustersecret.Appears(c.Token) }
 
 func (c *Config) validateCredential() error {
 	if !c.Joiner.AcceptsCredential {
-		return fmt.Errorf("Token: the cluster's secret is only for members, and its credential only for agents: use %s", c.Joiner.TokenSource)
+		return fmt.Errorf("Token: a secret is only for members, and a credential only for agents: use %s", c.Joiner.TokenSource)
 	}
 	if _, err := clustersecret.ParseCredentials(c.Token); err != nil {
 		return fmt.Errorf("Token: %w", err)
@@ -67,7 +67,8 @@ func (id *Identity) prove(ctx context.Context) (token string, _ error) {
 		return "", fmt.Errorf("Token is not the credential of the cluster at %s, since %w: derive it from the members' current one",
 			strings.Join(id.cfg.Servers, ", "), clustersecret.ErrOtherSecret)
 	}
-	return "", apierrors.NewServiceUnavailable("waiting for a member that is ready and has the credential's secret: " + strings.Join(problems, "; "))
+	const reason = "waiting for a member that is ready and has the credential's secret: "
+	return "", apierrors.NewServiceUnavailable(reason + strings.Join(problems, "; "))
 }
 
 func (id *Identity) proveAt(ctx context.Context, credentials clustersecret.Credentials, server string) (*trustedCAs, string, error) {

@@ -68,7 +68,8 @@ func decide(self report, others []answer) step {
 	}
 	switch {
 	case len(clusters) > 1:
-		return step{wait: fmt.Errorf("%s serve different clusters: stop all but one, and empty their DataDir", strings.Join(serving, " and "))}
+		all := strings.Join(serving, " and ")
+		return step{wait: fmt.Errorf("%s serve different clusters: keep one, and empty the DataDir of the other members", all)}
 	case len(clusters) == 1 && !self.HasData:
 		return step{join: serving}
 	}
@@ -96,15 +97,17 @@ func obstacle(self report, other answer) error {
 	case other.err != nil:
 		return fmt.Errorf("waiting for %s, since a new cluster needs all of Servers: %w", other.listed, other.err)
 	case other.HasData && self.HasData:
-		return fmt.Errorf("this control plane and %s hold different clusters: empty the DataDir of the one that you do not need", other.listed)
+		return fmt.Errorf("this control plane and %s hold different clusters: empty the DataDir of one of them", other.listed)
 	case other.HasData:
 		return fmt.Errorf("waiting to join the cluster of %s, which is starting or has no quorum", other.listed)
 	case !slices.Equal(other.Servers, self.Servers):
-		return fmt.Errorf("no cluster is founded while Servers differ: %s has %q, and this control plane %q", other.listed, other.Servers, self.Servers)
+		return fmt.Errorf("no cluster is founded while Servers differ: %s has %q, and this control plane %q",
+			other.listed, other.Servers, self.Servers)
 	case other.Name == "" || other.Address == "":
 		return fmt.Errorf("waiting for %s to find itself in Servers", other.listed)
 	case other.Address != other.listed: // also keeps two replicas from both being the first
-		return fmt.Errorf("%s leads to the control plane that is listed as %s: Servers needs one address of each", other.listed, other.Address)
+		return fmt.Errorf("%s leads to the control plane that is listed as %s: Servers needs one address of each",
+			other.listed, other.Address)
 	}
 	return nil
 }

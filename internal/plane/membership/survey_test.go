@@ -28,16 +28,18 @@ func TestDecide(t *testing.T) {
 		want   step
 		wait   string
 	}{
-		"all are empty":         {change: func(_, _, _ *answer) {}, want: step{propose: founders}},
-		"another is the first":  {change: func(a, b, _ *answer) { *a, *b = *b, *a }, wait: "waiting for a:1 to found"},
-		"one is unreachable":    {change: func(_, _, c *answer) { c.err = io.EOF }, wait: "waiting for c:1"},
-		"one has data":          {change: func(_, _, c *answer) { c.HasData = true }, wait: "the cluster of c:1"},
-		"one has no name yet":   {change: func(_, _, c *answer) { c.Name = "" }, wait: "c:1 to find itself"},
-		"one has another list":  {change: func(_, _, c *answer) { c.Servers = listed[1:] }, wait: "Servers differ"},
-		"it is listed twice":    {change: func(a, _, c *answer) { c.report = a.report }, wait: "c:1 leads to the control plane that is listed as a:1"},
-		"one has its charter":   {change: func(_, b, c *answer) { b.err, c.Charter, c.Cluster = io.EOF, offered, 7 }, want: step{adopt: offered}},
+		"all are empty":        {change: func(_, _, _ *answer) {}, want: step{propose: founders}},
+		"another is the first": {change: func(a, b, _ *answer) { *a, *b = *b, *a }, wait: "waiting for a:1 to found"},
+		"one is unreachable":   {change: func(_, _, c *answer) { c.err = io.EOF }, wait: "waiting for c:1"},
+		"one has data":         {change: func(_, _, c *answer) { c.HasData = true }, wait: "the cluster of c:1"},
+		"one has no name yet":  {change: func(_, _, c *answer) { c.Name = "" }, wait: "c:1 to find itself"},
+		"one has another list": {change: func(_, _, c *answer) { c.Servers = listed[1:] }, wait: "Servers differ"},
+		"it is listed twice":   {change: func(a, _, c *answer) { c.report = a.report }, wait: "that is listed as a:1"},
+		"one has its charter": {
+			change: func(_, b, c *answer) { b.err, c.Charter, c.Cluster = io.EOF, offered, 7 }, want: step{adopt: offered},
+		},
 		"one serves":            {change: func(_, b, c *answer) { b.err, c.Cluster = io.EOF, 7 }, want: step{join: []string{"c:1"}}},
-		"two clusters serve":    {change: func(_, b, c *answer) { b.Cluster, c.Cluster = 6, 7 }, wait: "b:1 and c:1 serve different clusters"},
+		"two clusters serve":    {change: func(_, b, c *answer) { b.Cluster, c.Cluster = 6, 7 }, wait: "serve different clusters"},
 		"restored":              {change: func(a, _, _ *answer) { a.HasData = true }},
 		"restored, but cut off": {change: func(a, b, _ *answer) { a.HasData, b.err = true, io.EOF }, wait: "waiting for b:1"},
 		"restored beside a cluster": {

@@ -183,7 +183,8 @@ func (d *deployment) requireOneCluster() map[string]string {
 func (r *replica) write(name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	_, err := client.For(r.Client(), kind.ConfigMap).Create(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}})
+	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}}
+	_, err := client.For(r.Client(), kind.ConfigMap).Create(ctx, m)
 	return err
 }
 

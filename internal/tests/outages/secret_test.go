@@ -3,11 +3,16 @@ package outages
 import (
 	"bytes"
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -134,9 +139,17 @@ func TestSecretRejectsDifferentLists(t *testing.T) {
 		require.ErrorContains(t, d.start("stranger").ready(), "each of Servers is another control plane")
 		d.wipe("stranger")
 
+		// The order does not matter, and a member that cannot reach itself is told its address.
+		d.wipe("z")
+		d.Silence(func(a, b string) bool { return a == "z" && b == "z" })
+		require.ErrorContains(t, d.start("z").ready(), "has not found itself in Servers")
 		d.stop("z")
-		d.start("z", listing("z", "x", "y"))
+		d.start("z", listing("z", "x", "y"), func(j *controlplane.JoinConfig) { j.Address = "z:6443" })
 		d.up()
+		d.requireOneCluster()
+
+		// Once there is a cluster, a longer list adds a member.
+		require.NoError(t, d.start("a", listing("a", "x", "y", "z")).ready())
 		d.requireOneCluster()
 	})
 }
@@ -255,6 +268,25 @@ func TestCredentialIsATokenWithoutAName(t *testing.T) {
 	})
 }
 
+// trustLeafOnlyCA returns the first step of a rotation to a CA with a path length of 0.
+func trustLeafOnlyCA(t *testing.T) controlplane.CARotation {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "own"}, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
+		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(10, 0, 0),
+	}
+	certDER, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	require.NoError(t, err)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	require.NoError(t, err)
+
+	encode := func(label string, der []byte) string {
+		return string(pem.EncodeToMemory(&pem.Block{Type: label, Bytes: der}))
+	}
+	return controlplane.CARotation{Step: "trust", Certificate: encode("CERTIFICATE", certDER), Key: encode("PRIVATE KEY", keyDER)}
+}
+
 func TestCredentialOutlastsTheCA(t *testing.T) {
 	inDeployment(t, func(t *testing.T, d *deployment) {
 		d.hosts = []string{"x"}
@@ -263,12 +295,26 @@ func TestCredentialOutlastsTheCA(t *testing.T) {
 		w := d.worker("off", credential)
 		d.awaitWorker("x", "off")
 		require.NoError(t, w.stop())
-		for _, step := range []string{"trust", "issue", "retire"} {
-			require.NoError(t, d.running["x"].RotateCA(t.Context(), controlplane.CARotation{Step: step, Force: step == "retire"}))
-			time.Sleep(time.Minute)
+
+		// The CA in the middle cannot sign its successor, so no chain leads from the agent's CA to the last one.
+		for _, first := range []controlplane.CARotation{trustLeafOnlyCA(t), {Step: "trust"}} {
+			for _, step := range []controlplane.CARotation{first, {Step: "issue"}, {Step: "retire", Force: true}} {
+				require.NoError(t, d.running["x"].RotateCA(t.Context(), step))
+				time.Sleep(time.Minute)
+			}
 		}
 		w = d.worker("off", credential)
 		d.awaitWorker("x", "off")
+
+		// It also replaces a certificate that has expired.
+		require.NoError(t, w.stop())
+		d.stop("x")
+		time.Sleep(2 * 365 * 24 * time.Hour)
+		d.up("x")
+		w = d.worker("off", credential)
+		time.Sleep(2 * time.Minute)
+		d.awaitWorker("x", "off")
+		d.requireLogged("off", "has a valid certificate again")
 
 		// The same secret does not make a new cluster the agent's own.
 		require.NoError(t, w.stop())
@@ -391,7 +437,7 @@ func TestSecretAfterADisaster(t *testing.T) {
 
 		// A restored member does not serve beside the old cluster.
 		d.wipe("y")
-		_, err = controlplane.Restore(t.Context(), strings.NewReader(backup.String()), filepath.Join(d.dir, "y"), nil, controlplane.BackupOptions{})
+		_, err = controlplane.Restore(t.Context(), &backup, filepath.Join(d.dir, "y"), nil, controlplane.BackupOptions{})
 		require.NoError(t, err)
 		require.ErrorContains(t, d.start("y").ready(), "hold different clusters")
 		d.wipe("x", "z")
