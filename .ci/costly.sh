@@ -3,6 +3,7 @@
 # features that have smaller tests too. Each step of .ci/run lists its slow tests.
 costly='ASlowlyReturningFleet.*|ALargeFleetKeepsTime.*|ALargeFleetWaitsLonger.*' # agent
 costly+='|LargeArray|ArrayWaitsForItsArchive' # internal/tests/sets
+costly+='|SecretRotatesUnderTraffic|SecretAfterADisaster|SecretIsAdopted|CredentialOutlastsTheCA' # internal/tests/outages
 costly+='|ADayInVirtualTime|PostgresMoves' # internal/tests/e2e
 costly+='|AcceptedRaceDoesNotFailByChance|SearchWithFewRunsRepeats' # controller/controllertest
 costly+='|InputsAreLearnedFromTheCode|BugsOfPlacementAreFound' # controller/controllertest/managertest

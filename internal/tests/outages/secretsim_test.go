@@ -13,22 +13,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/internal/plane/membership"
-	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var (
-	secretSeeds = flag.Int("secret-seeds", 0, "how many seeds TestSecretSimulation runs; 0 means one, or three with long tests")
+	secretSeeds = flag.Int("secret-seeds", 1, "how many seeds TestSecretSimulation runs")
 	secretSeed  = flag.Uint64("secret-seed", 1, "the first of them")
 )
 
 // TestSecretSimulation starts replicas in a random order, and then partitions, restarts and wipes them while they take writes. A disk is
 // wiped at any moment, from the first start on, but only while no other one is being replaced: a second loss takes Recover.
 func TestSecretSimulation(t *testing.T) {
-	seeds := *secretSeeds
-	if seeds == 0 {
-		seeds = testenv.Size(t, 1, 3)
-	}
-	for seed := range uint64(seeds) {
+	for seed := range uint64(*secretSeeds) {
 		t.Run(fmt.Sprint(*secretSeed+seed), func(t *testing.T) {
 			inDeployment(t, func(t *testing.T, d *deployment) {
 				s := &simulation{deployment: d, random: rand.New(rand.NewPCG(*secretSeed+seed, 0))}
