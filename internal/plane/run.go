@@ -72,6 +72,9 @@ func (c *Core) BecomeReady(ctx context.Context) error {
 	}
 	if ctx.Err() == nil {
 		close(c.ready)
+		if replica := c.replica.Load(); replica != nil {
+			replica.Serving(c.Store.Position().ClusterID)
+		}
 		if c.Dir != "" {
 			c.newGroup(ctx).Go("key rotation", c.keys.Run)
 		}
