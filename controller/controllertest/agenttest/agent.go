@@ -86,12 +86,13 @@ func (f *Fleet) EnrollAgent(cfg agent.Config, loops ...func(context.Context, *ag
 
 func (f *Fleet) newAgent(cfg agent.Config, loops []func(context.Context, *agent.Agent) error, enrolls bool) *Agent {
 	f.t.Helper()
-	if cfg.Kind == nil && len(f.cfg.Parts) > 0 {
+	if cfg.Kind == nil && len(f.release.Load().cfg.Parts) > 0 {
 		f.must("AddAgent", f.fillAgent(&cfg, nil))
 	}
 	if cfg.Kind == nil {
 		f.t.Fatalf("agenttest: AddAgent: Kind: required")
 	}
+	f.awaitFailover()
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	var err error
@@ -105,7 +106,10 @@ func (f *Fleet) newAgent(cfg agent.Config, loops []func(context.Context, *agent.
 		cfg.Token, err = f.ControlPlane().LimitedAgentToken(ctx, cfg.Kind, waitLimit, limits)
 		f.must("AddAgent", err)
 	}
-	cfg.Servers, cfg.DataDir = []string{"https://" + apiAddress}, filepath.Join(f.t.TempDir(), "agent")
+	cfg.Servers, cfg.DataDir = nil, filepath.Join(f.t.TempDir(), "agent")
+	for _, m := range f.members {
+		cfg.Servers = append(cfg.Servers, m.url())
+	}
 	cfg.Listen, cfg.Listener = "", nil
 	n := f.agents.Add(1)
 	a := &Agent{fleet: f, cfg: cfg, loops: loops, enrolls: enrolls, address: fmt.Sprint("192.0.2.2:", n)}

@@ -7,16 +7,22 @@ import (
 )
 
 // Backup takes a backup. Calling restore replaces the control plane with one restored from the backup, while the agents keep running.
+// Of several members, the first is restored, and the others join it with empty disks. A restore heals them all.
 func (f *Fleet) Backup() (restore func()) {
 	f.t.Helper()
+	f.awaitFailover()
 	var file bytes.Buffer
 	f.must("take a backup", f.ControlPlane().Backup(f.t.Context(), &file, controlplane.BackupOptions{}))
 	return func() {
 		f.t.Helper()
 		f.StopControlPlane()
-		f.cfg.DataDir = f.t.TempDir()
-		_, err := controlplane.Restore(f.t.Context(), bytes.NewReader(file.Bytes()), f.cfg.DataDir, f.cfg.Keys, controlplane.BackupOptions{})
+		for _, m := range f.members {
+			m.cut.open()
+			m.dir = f.t.TempDir()
+		}
+		first := f.members[0]
+		_, err := controlplane.Restore(f.t.Context(), bytes.NewReader(file.Bytes()), first.dir, first.cfg.Keys, controlplane.BackupOptions{})
 		f.must("restore the backup", err)
-		f.RestartControlPlane()
+		f.found()
 	}
 }

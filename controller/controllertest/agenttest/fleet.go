@@ -2,7 +2,9 @@ package agenttest
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,99 +18,93 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/collection/syncmap"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
-const (
-	apiHost    = "192.0.2.1" // exists only in memory
-	apiAddress = apiHost + ":6443"
-	waitLimit  = time.Hour // of virtual time
-)
+const waitLimit = time.Hour // of virtual time
 
 // Fleet is a control plane and its agents.
 type Fleet struct {
 	t       testing.TB
-	cfg     controlplane.Config
-	plane   atomic.Pointer[controlplane.ControlPlane]
-	stop    func() error // nil while the control plane is stopped
+	alive   context.Context // canceled at the end of the test, after the members have stopped
+	members []*Member
+	current atomic.Int32 // the index of the member that Client uses
+	release atomic.Pointer[release]
 	agents  atomic.Int64
 	dialers syncmap.Map // a dialFunc by address
 	ports   memnet.Network
 
-	planMu sync.Mutex
-	plan   *assembly.Plan // of cfg.Parts, with the runs that the test has replaced
+	changesMu sync.Mutex
+	changes   []runnerChange
 }
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// New starts a control plane and waits until it is ready. It replaces DataDir, Listen, Listener and each Dial in cfg.
+// New starts a single control plane and waits until it is ready. It replaces DataDir, Listen, Listener and each Dial in cfg.
 func New(t testing.TB, cfg controlplane.Config) *Fleet {
 	t.Helper()
-	switch {
-	case !inBubble():
-		t.Fatalf("agenttest: New needs virtual time: call it inside synctest.Test")
-	case cfg.Member != nil || len(cfg.Join.Servers) > 0:
-		t.Fatalf("agenttest: New runs a single control plane: leave Member and Join empty")
+	return newFleet(t, "New", []controlplane.Config{cfg})
+}
+
+func newFleet(t testing.TB, caller string, configs []controlplane.Config) *Fleet {
+	t.Helper()
+	if !inBubble() {
+		t.Fatalf("agenttest: %s needs virtual time: call it inside synctest.Test", caller)
 	}
-	f := &Fleet{t: t, plan: assembly.Collect(cfg.Parts)}
-	cfg.DataDir, cfg.Listen, cfg.Join.Dial = t.TempDir(), "", f.dial
-	cfg.Hosts = append([]string{apiHost}, cfg.Hosts...) // so that its kubeconfigs work with Dial
-	cfg.Agents = assembly.WithEntries(f.plan, cfg.Agents, poolOf)
-	for i := range cfg.Agents {
-		cfg.Agents[i].Dial = f.dial
+	alive, end := context.WithCancel(context.Background())
+	t.Cleanup(end)
+	f := &Fleet{t: t, alive: alive}
+	for i, cfg := range configs {
+		// The addresses exist only in memory. They are odd, since 192.0.2.2 is that of the agents.
+		m := &Member{fleet: f, name: fmt.Sprint("member-", i+1), host: fmt.Sprint("192.0.2.", 2*i+1), dir: t.TempDir()}
+		m.configure(caller, cfg)
+		f.members = append(f.members, m)
 	}
-	f.cfg = cfg
+	f.release.Store(newRelease(f.members[0].cfg))
 	t.Cleanup(f.StopControlPlane)
-	f.RestartControlPlane()
+	f.found()
 	return f
 }
 
-// ControlPlane returns the current control plane, which each restart replaces.
-func (f *Fleet) ControlPlane() *controlplane.ControlPlane { return f.plane.Load() }
+// ControlPlane returns the current control plane, which each restart replaces. Of several, it is the one that Client uses now.
+func (f *Fleet) ControlPlane() *controlplane.ControlPlane { return f.currentMember().ControlPlane() }
 
-// Client returns the administrator's client of the current control plane. Call it again after a restart.
-func (f *Fleet) Client() client.Client { return f.ControlPlane().Client() }
+// Client returns the administrator's client. With a single control plane, call it again after a restart.
+//
+// With several, the client fails over: it uses one member until that is stopped or cut off, and then the next. Its requests and watches at
+// that member end with 503, and so do new ones while there is no quorum. As in production, a write during a failover can fail, and may
+// have been applied all the same. Call Leader first to avoid that.
+func (f *Fleet) Client() client.Client {
+	if f.replicated() {
+		return failoverClient{fleet: f}
+	}
+	return f.ControlPlane().Client()
+}
 
-// Dial connects to the address of a unit's TCP or UDP port, or to the control plane's URL, as a client on the machines' network would.
+// Dial connects to the address of a unit's TCP or UDP port, or to a control plane's URL, as a client on the machines' network would.
 // Units and any other goroutine may call it. Agent.Cut does not affect it.
 func (f *Fleet) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if address == apiAddress {
+	if slices.ContainsFunc(f.members, func(m *Member) bool { return m.address() == address }) {
 		return f.dial(ctx, network, address)
 	}
 	return f.ports.Dial(ctx, network, address)
 }
 
-// StopControlPlane stops the control plane, if it runs, and waits for it.
+// StopControlPlane stops all members that run, and waits for them.
 func (f *Fleet) StopControlPlane() {
 	f.t.Helper()
-	if stop := f.stop; stop != nil {
-		f.stop = nil
-		f.must("run the control plane", stop())
-	}
+	f.stop(f.members...)
 }
 
-// RestartControlPlane stops the control plane if it runs, starts it with the same data, and waits until it is ready.
+// RestartControlPlane stops all members that run, starts all with the same data, and waits like Member.Restart.
 func (f *Fleet) RestartControlPlane() {
 	f.t.Helper()
 	f.StopControlPlane()
-	listener := memnet.Listen(apiAddress)
-	f.cfg.Listener = listener
-	plane, err := controlplane.New(f.cfg)
-	f.must("configure the control plane", err)
-	f.dialers.Store(apiAddress, listener.DialContext)
-	running, stop := context.WithCancel(context.Background())
-	result := make(chan error, 1)
-	go func() { result <- plane.Run(running) }()
-	f.plane.Store(plane)
-	f.stop = func() error {
-		stop()
-		return <-result
+	for _, m := range f.members {
+		m.start(controlplane.JoinConfig{})
 	}
-	ctx, cancel := context.WithTimeout(running, waitLimit)
-	defer cancel()
-	f.must("start the control plane", plane.Ready(ctx))
+	f.awaitReady(f.members...)
 }
 
 // Advance lets virtual time pass, and then waits until every goroutine is blocked.
@@ -134,6 +130,7 @@ func wait[T kind.Instance](f *Fleet, t kind.Type[T], namespace, name string, con
 	f.t.Helper()
 	var running sync.WaitGroup
 	defer running.Wait()
+	f.awaitFailover()
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	_, err := client.For(f.Client(), t).Get(ctx, namespace, name) // an informer would retry an error silently

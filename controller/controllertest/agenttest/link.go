@@ -32,7 +32,7 @@ func (g *gate) wait(ctx context.Context) {
 
 // link carries the connections of one process. As with TCP, data that is held up arrives later.
 type link struct {
-	alive       context.Context // canceled when the process has exited or crashed
+	alive       context.Context // canceled when an agent's process has exited or crashed, or a member's test has ended
 	cut, frozen *gate
 }
 

@@ -33,10 +33,26 @@ func poolOf(a *controlplane.Agents) assembly.Pool {
 	return assembly.Pool{Kind: &a.Kind, Offer: &a.Offer, Runs: &a.Runs}
 }
 
+// release is the latest configuration that a member has got, from which new agents are built. It never changes.
+type release struct {
+	cfg  controlplane.Config
+	plan *assembly.Plan // of cfg.Parts
+}
+
+func newRelease(cfg controlplane.Config) *release {
+	return &release{cfg: cfg, plan: assembly.Collect(cfg.Parts)}
+}
+
 func (f *Fleet) fillAgent(cfg *agent.Config, flags *flag.FlagSet) error {
-	f.planMu.Lock()
-	plan := *f.plan
+	plan := *f.release.Load().plan
 	plan.Units = slices.Clone(plan.Units)
-	f.planMu.Unlock()
+	for i, units := range plan.Units {
+		runner, outdated := f.changedRunner(units)
+		if outdated { // the real function might stop virtual time
+			return fmt.Errorf("an upgrade has changed %s to %s: call ReplaceRun or ReplaceContainer for that version",
+				units.Kind, units.Kind.APIVersion())
+		}
+		plan.Units[i].Runner = runner
+	}
 	return plan.FillAgent(cfg, flags)
 }

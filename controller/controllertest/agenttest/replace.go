@@ -10,7 +10,7 @@ import (
 func (a *Agent) Replace() *Agent {
 	a.fleet.t.Helper()
 	a.Crash()
-	for _, pool := range a.fleet.cfg.Agents {
+	for _, pool := range a.fleet.release.Load().cfg.Agents {
 		if pool.Kind.Is(a.cfg.Kind) {
 			a.fleet.Advance(cmp.Or(pool.Timeout, 40*time.Second) * 3 / 2)
 		}

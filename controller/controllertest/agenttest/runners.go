@@ -54,21 +54,55 @@ func ReplaceContainer[U kind.Instance](f *Fleet, t kind.Type[U], run func(ctx co
 	})
 }
 
-// changeRunner changes the fleet's copy of a kind's runner. run is only checked.
+// runnerChange is a call of ReplaceRun or ReplaceContainer. The fleet keeps the calls instead of their results, so that they also apply to
+// the parts of an upgrade.
+type runnerChange struct {
+	units *kind.Kind // as the parts had it at the call
+	apply func(agent.AnyRunner) agent.AnyRunner
+}
+
+// changeRunner changes the runner of a kind for later agents. run is only checked.
 func changeRunner[U kind.Instance](f *Fleet, caller string, t kind.Type[U], run func(context.Context, *agent.Task[U]) error,
 	change func(*agent.Runner[U]),
 ) {
 	f.t.Helper()
-	f.planMu.Lock()
-	defer f.planMu.Unlock()
-	at := slices.IndexFunc(f.plan.Units, func(u assembly.Units) bool { return u.Kind.Is(t.Kind()) })
+	all := f.release.Load().plan.Units
+	at := slices.IndexFunc(all, func(u assembly.Units) bool { return u.Kind.Is(t.Kind()) })
 	if at < 0 || run == nil {
 		f.t.Fatalf("agenttest: %s: want a kind that has app.Units in Config.Parts, and a function", caller)
 	}
-	runner, _ := f.plan.Units[at].Runner.(agent.Runner[U])
-	runner.Kind = t
-	change(&runner)
-	f.plan.Units[at].Runner = runner
+	apply := func(before agent.AnyRunner) agent.AnyRunner {
+		runner, _ := before.(agent.Runner[U])
+		runner.Kind = t
+		change(&runner)
+		return runner
+	}
+	before, _ := f.changedRunner(all[at])
+	apply(before) // so that a mistake fails this call, and not a later Join
+
+	f.changesMu.Lock()
+	defer f.changesMu.Unlock()
+	f.changes = append(f.changes, runnerChange{units: all[at].Kind, apply: apply})
+}
+
+// changedRunner returns a runner with the test's changes. It is outdated if the test has changed only other versions of the kind.
+func (f *Fleet) changedRunner(units assembly.Units) (runner agent.AnyRunner, outdated bool) {
+	f.changesMu.Lock()
+	changes := slices.Clone(f.changes)
+	f.changesMu.Unlock()
+
+	runner = units.Runner
+	var applied, skipped bool
+	for _, c := range changes {
+		switch {
+		case !c.units.Is(units.Kind):
+		case c.units.Version == units.Kind.Version && c.units.GoType() == units.Kind.GoType():
+			runner, applied = c.apply(runner), true
+		default:
+			skipped = true
+		}
+	}
+	return runner, skipped && !applied
 }
 
 // passReplacement adds a replacement to the context of each function that can reach the container.
