@@ -20,8 +20,8 @@ func (f *Fleet) Backup() (restore func()) {
 			m.cut.open()
 			m.dir = f.t.TempDir()
 		}
-		first := f.members[0]
-		_, err := controlplane.Restore(f.t.Context(), bytes.NewReader(file.Bytes()), first.dir, first.cfg.Keys, controlplane.BackupOptions{})
+		first, backup := f.members[0], bytes.NewReader(file.Bytes())
+		_, err := controlplane.Restore(f.t.Context(), backup, first.dir, first.cfg.Keys, controlplane.BackupOptions{})
 		f.must("restore the backup", err)
 		f.found()
 	}

@@ -111,9 +111,9 @@ func (m *Member) url() string { return "https://" + m.address() }
 func (m *Member) configure(caller string, cfg controlplane.Config) {
 	f := m.fleet
 	f.t.Helper()
-	joins := len(cfg.Join.Servers) > 0 || cfg.Join.Name != "" || cfg.Join.Address != ""
-	if cfg.Member != nil || joins {
-		f.t.Fatalf("agenttest: %s: leave Member and Join empty: NewHA runs several members, and joins them itself", caller)
+	cfg.Join.Dial = nil
+	if cfg.Member != nil || !reflect.ValueOf(cfg.Join).IsZero() {
+		f.t.Fatalf("agenttest: %s: leave Member and Join empty: New runs a single control plane, and NewHA joins its members", caller)
 	}
 	for _, other := range f.members {
 		if field := sharedField(cfg, other.cfg); other != m && field != "" {
