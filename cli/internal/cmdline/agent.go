@@ -28,7 +28,8 @@ func (app *App) AgentCommand() *cobra.Command {
 		Short: "Join this machine to a cluster, and run its share of the work",
 		Long: `Join this machine to a cluster, and run its share of the work until SIGINT or SIGTERM.
 A second signal, or closing the terminal, stops the work within its grace period. A third kills it and exits.
-A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`,
+A restart with the same --data-dir needs neither --join, --ca-hash nor a token.
+If the servers have a secret, the output of "token credential" replaces both the token and --ca-hash.`,
 		Example: app.Example(
 			`# The file has the output of "token create agent", or only its token.`,
 			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
@@ -75,7 +76,7 @@ func completeAgent(cfg *agent.Config, name string, extra map[string]string) erro
 	case cfg.DataDir == "":
 		return errors.New("--data-dir is required, to keep the agent's identity")
 	}
-	if err := CompleteJoin(agentPKI(cfg), &cfg.Servers, &cfg.CAHash); err != nil {
+	if err := CompleteJoin(agentPKI(cfg), &cfg.Servers, &cfg.CAHash, cfg.Token); err != nil {
 		return err
 	}
 	if name = cmp.Or(name, cfg.Object.GetName(), nodebootstrap.SavedName(agentPKI(cfg))); name == "" {

@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli/internal/cmdline"
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
 	"github.com/keelson-dev/keelson/internal/unit/gatewayapi"
@@ -35,13 +36,15 @@ const (
 )
 
 func (p *Program) tokenCommand() *cobra.Command {
-	return group("token", "Create, list and revoke the tokens with which machines join, or create one for the dashboard",
+	cmd := group("token", "Create, list and revoke the tokens with which machines join, or create one for the dashboard",
 		p.tokenCreate(), p.tokenList(), p.tokenRevoke())
+	cmdline.LaterCommands(cmd, p.tokenSecret(), p.tokenCredential())
+	return cmd
 }
 
 // joiners returns the kinds of machines that can join, as "token create" names them.
 func (p *Program) joiners() (names []string) {
-	if len(*p.Config.Agents) == 1 {
+	if len(p.allAgents()) == 1 {
 		names = append(names, "agent")
 	} else {
 		for _, k := range p.agentKinds() {
@@ -104,7 +107,7 @@ It is not listed, and is revoked with the kubeconfig.`,
 	}
 	ttl := cmd.Flags().Duration("ttl", time.Hour, "how long the token is valid")
 	var limits agentapi.TokenLimits
-	if len(*p.Config.Agents) > 0 {
+	if len(p.allAgents()) > 0 {
 		cmdline.LaterFlags(cmd, func(f *pflag.FlagSet) {
 			f.StringVar(&limits.Name, "name", "", "the only `name` under which an agent can join")
 			f.IntVar(&limits.Uses, "uses", 0, "how many agents can join; 0 means any `number`")
@@ -243,6 +246,9 @@ func (p *Program) tokenRevoke() *cobra.Command {
 				return err
 			}
 			return r.done("revoked all member tokens")
+		}
+		if clustersecret.Appears(args[0]) {
+			return usagef("a secret and its credential cannot be revoked: restart the servers with another secret")
 		}
 		id := tokenID(args[0])
 		if len(id) == bootstrapIDLength {
