@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -90,7 +91,8 @@ func ServeJoin(w http.ResponseWriter, r *http.Request, admit func(context.Contex
 	}
 
 	resp, err := admit(ctx, req)
-	log = log.With(zap.String("member", req.Name), zap.String("address", req.Address), zap.String("from", r.RemoteAddr))
+	log = log.With(zap.String("member", req.Name), zap.String("address", req.Address), zap.String("from", r.RemoteAddr),
+		logctx.Field(r.Context()))
 	if err != nil {
 		log.Warn("cannot add a control plane", zap.Error(err))
 		fail(w, err, http.StatusConflict)
