@@ -33,8 +33,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/tempdirs"
 	"github.com/keelson-dev/keelson/controller/internal/gated"
+	"github.com/keelson-dev/keelson/internal/kubernetes/admissionchain"
 	"github.com/keelson-dev/keelson/internal/kubernetes/ownkinds"
-	"github.com/keelson-dev/keelson/internal/plane/admissionchain"
 	"github.com/keelson-dev/keelson/store"
 )
 

@@ -17,7 +17,7 @@ import (
 	api "github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/plane/admissionchain"
+	"github.com/keelson-dev/keelson/internal/kubernetes/admissionchain"
 )
 
 // serviceCIDR is that of kubeadm, and of Keelson's clusters.

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/hook"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/plane/admissionchain"
+	"github.com/keelson-dev/keelson/internal/kubernetes/admissionchain"
 )
 
 // DefaultServiceCIDR returns the Service CIDR of a cluster that is given none.

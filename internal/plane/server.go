@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/host/hostnet"
-	"github.com/keelson-dev/keelson/internal/plane/admissionchain"
+	"github.com/keelson-dev/keelson/internal/kubernetes/admissionchain"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
