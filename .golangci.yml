@@ -33,7 +33,7 @@ linters:
         path: ^scheduler/(plugins|internal/podsonly)/
         text: podsOnly # a marker, found by a type assertion
       - linters: [unused]
-        source: private\.Fields\[|^\t(private[A-Z]\w+|\w+Attachment)\b|Fields\[T # the linter does not follow the type parameter of private.Of
+        source: private\.Fields\[|^\tprivate[A-Z]\w+\b|Fields\[T # the linter does not follow the type parameter of private.Of
 formatters:
   enable:
     - gofmt

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/plane/gatewayregistry"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/plane/problems"
-	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/unit/gateways"
 )
 
