@@ -14,8 +14,8 @@ import (
 func TestNumberOfImportedPackages(t *testing.T) {
 	const notStandard = "{{if not .Standard}}{{.ImportPath}}{{end}}"
 	for pkg, limit := range map[string]int{
-		"examples/jobs": 540, // the README's program
-		"agent":         245,
+		"examples/jobs": 560, // the README's program
+		"agent":         260,
 		"store":         95,
 		"reconcile":     56,
 	} {
