@@ -81,6 +81,13 @@ func TestSecretReplacesALostDisk(t *testing.T) {
 		d.Silence(func(a, b string) bool { return a == "z" && b != "z" })
 		require.ErrorContains(t, d.running["x"].ready(), "waiting for a place in the cluster")
 
+		// Members that are not ready still have data.
+		d.Silence(func(a, b string) bool { return a == "y" && b == "z" })
+		d.stop("x", "y", "z")
+		d.start("y")
+		d.start("z")
+		require.ErrorContains(t, d.start("x").ready(), "waiting to join the cluster of y:6443")
+
 		d.Silence(nil)
 		d.up()
 		after := d.requireOneCluster()
