@@ -9,3 +9,5 @@ import (
 func TestExample(t *testing.T) { synctest.Test(t, testVMMoves) }
 
 func TestExampleAutoscaler(t *testing.T) { synctest.Test(t, testAutoscaler) }
+
+func TestExampleNewHA(t *testing.T) { synctest.Test(t, testFailover) }

@@ -88,28 +88,6 @@ func writeThrough(t *testing.T, m *agenttest.Member) error {
 	return err
 }
 
-// This test stops the member that runs the controllers, and checks that a unit is not interrupted.
-func ExampleNewHA() {
-	var t *testing.T // the argument of your test function
-	synctest.Test(t, testFailover)
-}
-
-func testFailover(t *testing.T) {
-	cfg := controlplane.Config{Parts: app.Parts{app.Agents(hosts), app.Units(vms).WithRun(runUntilStopped)}}
-	fleet := agenttest.NewHA(t, cfg, cfg, cfg)
-	fleet.Join("a")
-	_, err := client.For(fleet.Client(), vms).Create(t.Context(), &VM{Namespace: "default", Name: "web"})
-	require.NoError(t, err)
-	before := agenttest.WaitFor(fleet, vms, "default", "web", func(vm *VM) bool { return vm.Status.Available() })
-
-	fleet.Leader().Stop()
-	fleet.Advance(time.Minute)
-	after := agenttest.WaitFor(fleet, vms, "default", "web", func(vm *VM) bool { return vm.Status.Available() })
-	require.Equal(t, before.Status.Fence, after.Status.Fence)
-}
-
-func TestExampleNewHA(t *testing.T) { synctest.Test(t, testFailover) }
-
 func TestFailoverUnderWrites(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
 		// The writer and the informer keep the client that they got before any failure.
