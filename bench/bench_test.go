@@ -54,10 +54,13 @@ func TestTinyRun(t *testing.T) {
 	for _, f := range r.report.footprints {
 		for kind := range 2 {
 			require.Positive(t, f.resident[kind])
-			require.Positive(t, f.collected[kind])
-			require.Positive(t, f.anonymous[kind])
-			require.Positive(t, f.empty[kind])
-			require.Positive(t, f.first[kind])
+			require.Positive(t, f.filled[kind].Resident)
+			require.Positive(t, f.filled[kind].Anonymous)
+			require.Positive(t, f.filled[kind].Heap)
+			require.Positive(t, f.filled[kind].Collection)
+			require.Positive(t, f.empty[kind][0].took)
+			require.Positive(t, f.restarts[kind][0].took)
+			require.Positive(t, f.restarts[kind][0].cpu)
 		}
 	}
 	text := r.document(nil)

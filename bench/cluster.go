@@ -7,7 +7,6 @@ import (
 	"net/rpc"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
@@ -22,11 +21,12 @@ type process struct {
 type cluster struct {
 	kind    string
 	members []*process
-	first   time.Duration // Opened.Took of a single member
+	first   start // of a single member
 }
 
-// startCluster starts members of a kind. Those that keep files have them below dir, and find those that are there.
-func startCluster(kind string, members int, dir string, keys int, firstWrite bool) (c *cluster, err error) {
+// startCluster starts members of a kind. Those that keep files have them below dir, and find those that are there. order has
+// the fields that do not name the member.
+func startCluster(kind string, members int, dir string, order Order) (c *cluster, err error) {
 	c = &cluster{kind: kind}
 	defer func() {
 		if err != nil {
@@ -49,7 +49,7 @@ func startCluster(kind string, members int, dir string, keys int, firstWrite boo
 		}
 		p := &process{Process: started}
 		c.members = append(c.members, p)
-		order := Order{Kind: kind, Name: peer.Name, Dir: filepath.Join(dir, kind, peer.Name), Peers: peers, Keys: keys, FirstWrite: firstWrite}
+		order.Kind, order.Name, order.Dir, order.Peers = kind, peer.Name, filepath.Join(dir, kind, peer.Name), peers
 		if kind != "floor" {
 			if err := os.MkdirAll(order.Dir, 0o700); err != nil {
 				return c, err
@@ -62,7 +62,7 @@ func startCluster(kind string, members int, dir string, keys int, firstWrite boo
 			return c, fmt.Errorf("bench: %s: %w", kind, call.Error)
 		}
 		opened := call.Reply.(*Opened)
-		c.members[i].addrs, c.first = opened.Addrs, opened.Took
+		c.members[i].addrs, c.first = opened.Addrs, start{took: opened.Took, cpu: opened.CPU}
 	}
 	return c, nil
 }
@@ -128,11 +128,11 @@ func (c *cluster) endpoints() []string {
 }
 
 // used returns what all members together have used.
-func (c *cluster) used(collect bool) (measure.Usage, error) {
+func (c *cluster) used() (measure.Usage, error) {
 	var all measure.Usage
 	for _, p := range c.members {
-		var u measure.Usage
-		if err := p.RPC.Call("Member.Used", collect, &u); err != nil {
+		u, err := measure.Of(p.PID())
+		if err != nil {
 			return all, err
 		}
 		all.CPU += u.CPU
@@ -144,7 +144,7 @@ func (c *cluster) used(collect bool) (measure.Usage, error) {
 
 // spent measures the processor time of the members while f runs.
 func (c *cluster) spent(f func() (measure.Sample, error)) (measure.Sample, error) {
-	before, err := c.used(false)
+	before, err := c.used()
 	if err != nil {
 		return measure.Sample{}, err
 	}
@@ -152,7 +152,7 @@ func (c *cluster) spent(f func() (measure.Sample, error)) (measure.Sample, error
 	if err != nil {
 		return s, fmt.Errorf("bench: %s: %w", c.kind, err)
 	}
-	after, err := c.used(false)
+	after, err := c.used()
 	s.CPU = after.CPU - before.CPU
 	return s, err
 }

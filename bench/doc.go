@@ -21,7 +21,8 @@
 // Rows that say in-process drive the library by method calls in the server's process, without gRPC: etcd through the
 // methods of its EtcdServer and of its watchable store, which is less work than its in-process client makes.
 //
-// Memory is the process' resident set after its keys were put one after the other, as it stands and after a garbage
-// collection; etcd's counts the pages of its mapped file that are in memory. The time to the first write begins before
-// the library is told to open its directory, and ends when a put is acknowledged.
+// Memory is the process' resident set after its keys were put with random values, as it stands and after a garbage
+// collection; etcd's counts the pages of its mapped file that are in memory. The bytes for a key are the growth of the live heap
+// and of those pages, less the keys and values. The server is then killed, and again after each restart. The time to the first write
+// begins before the library is told to open its directory, and ends when a put is acknowledged.
 package main

@@ -89,10 +89,10 @@ func (e etcdTarget) txn(ctx context.Context, _ int, key, value []byte) error {
 	return err
 }
 
-func (e etcdTarget) fill(ctx context.Context, _ int, keys [][]byte, value []byte) error {
+func (e etcdTarget) fill(ctx context.Context, _ int, keys, values [][]byte) error {
 	ops := make([]*pb.RequestOp, len(keys))
 	for i, key := range keys {
-		ops[i] = &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: value}}}
+		ops[i] = &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: values[i]}}}
 	}
 	_, err := e.server.Txn(ctx, &pb.TxnRequest{Success: ops})
 	return err

@@ -96,10 +96,10 @@ func (k keelsonTarget) txn(ctx context.Context, _ int, key, value []byte) error 
 	return err
 }
 
-func (k keelsonTarget) fill(ctx context.Context, _ int, keys [][]byte, value []byte) error {
+func (k keelsonTarget) fill(ctx context.Context, _ int, keys, values [][]byte) error {
 	ops := make([]store.Op, len(keys))
 	for i, key := range keys {
-		ops[i] = store.Op{Put: &store.PutRequest{Key: key, Value: value}}
+		ops[i] = store.Op{Put: &store.PutRequest{Key: key, Value: values[i]}}
 	}
 	_, err := k.store.Txn(ctx, store.Txn{Then: ops})
 	return err

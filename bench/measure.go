@@ -65,7 +65,7 @@ func (r *run) cluster(ctx context.Context, members int) (err error) {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
 	for i, kind := range kinds() {
-		if clusters[i], err = startCluster(kind, members, dir, r.keys, false); err != nil {
+		if clusters[i], err = startCluster(kind, members, dir, Order{Keys: r.keys}); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -33,6 +34,8 @@ type Order struct {
 	Together bool
 	// FirstWrite puts a key right after the start.
 	FirstWrite bool
+	// Profile is a file for the CPU profile of the start; empty means none.
+	Profile string
 }
 
 // Peer is a member's address for other members.
@@ -43,6 +46,15 @@ type Opened struct {
 	Addrs []string
 	// Took is the time from before the store was opened until it served, or had written the first key.
 	Took time.Duration
+	// CPU is what the process had used by then.
+	CPU time.Duration
+}
+
+// Collected is the memory of a process after garbage collections.
+type Collected struct {
+	Resident, Anonymous, Heap int64
+	// Collection is the median CPU time of one.
+	Collection time.Duration
 }
 
 // Job is a round of an in-process row.
@@ -83,6 +95,13 @@ func serveMember(in io.ReadCloser, out io.WriteCloser) error {
 func (m *Member) Open(o Order, opened *Opened) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+	if o.Profile != "" {
+		if err := m.Profile(o.Profile, nil); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, m.Profile("", nil)) }()
+	}
+
 	begin := time.Now()
 	m.server, err = openServer(ctx, o)
 	if err == nil && o.FirstWrite {
@@ -91,19 +110,36 @@ func (m *Member) Open(o Order, opened *Opened) (err error) {
 	if err != nil {
 		return err
 	}
-	*opened = Opened{Addrs: m.server.addrs(), Took: time.Since(begin)}
-	return nil
+
+	took := time.Since(begin)
+	used, err := measure.Of(os.Getpid())
+	*opened = Opened{Addrs: m.server.addrs(), Took: took, CPU: used.CPU}
+	return err
 }
 
-// Used tells what the process has used, after a garbage collection if collect.
-func (m *Member) Used(collect bool, u *measure.Usage) error {
-	if collect {
-		runtime.GC()
-		debug.FreeOSMemory()
+// Collect frees all garbage, and then times so many further collections.
+func (m *Member) Collect(rounds int, c *Collected) error {
+	runtime.GC() // pools keep their contents for one collection
+	debug.FreeOSMemory()
+	before, err := measure.Of(os.Getpid())
+	if err != nil {
+		return err
 	}
-	var err error
-	*u, err = measure.Of(os.Getpid())
-	return err
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	*c = Collected{Resident: before.Resident, Anonymous: before.Anonymous, Heap: int64(stats.HeapAlloc)}
+
+	var times []time.Duration
+	for range rounds {
+		runtime.GC()
+		after, err := measure.Of(os.Getpid())
+		if err != nil {
+			return err
+		}
+		times, before = append(times, after.CPU-before.CPU), after
+	}
+	c.Collection = measure.Median(times)
+	return nil
 }
 
 // Fill puts keys that are not there yet.

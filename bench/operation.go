@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +23,7 @@ type target interface {
 	// txn puts the key if it exists and reads it otherwise.
 	txn(ctx context.Context, caller int, key, value []byte) error
 	// fill puts several keys in one transaction.
-	fill(ctx context.Context, caller int, keys [][]byte, value []byte) error
+	fill(ctx context.Context, caller int, keys, values [][]byte) error
 	// watch opens a watcher of all keys of a range, from now on.
 	watch(ctx context.Context, caller int, from, end []byte) (watcher, error)
 }
@@ -127,14 +128,17 @@ func newOperation(name string, t target, callers, keys int) (measure.Operation, 
 	return nil, fmt.Errorf("bench: no operation %q", name)
 }
 
-// fillAll puts all keys, with several callers.
+// fillAll puts all keys, with random values and several callers.
 func fillAll(ctx context.Context, t target, keys [][]byte) error {
 	const callers = 8
 	failed := make(chan error, callers)
 	for caller := range callers {
 		go func() {
+			random := rand.NewChaCha8([32]byte{byte(caller)})
 			for at := caller * fillOps; at < len(keys); at += callers * fillOps {
-				if err := t.fill(ctx, caller, keys[at:min(at+fillOps, len(keys))], make([]byte, valueSize)); err != nil {
+				values := make([]byte, fillOps*valueSize)
+				_, _ = random.Read(values) // it cannot fail
+				if err := t.fill(ctx, caller, keys[at:min(at+fillOps, len(keys))], slices.Collect(slices.Chunk(values, valueSize))); err != nil {
 					failed <- err
 					return
 				}

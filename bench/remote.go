@@ -71,10 +71,10 @@ func (r *remote) txn(ctx context.Context, caller int, key, value []byte) error {
 	return err
 }
 
-func (r *remote) fill(ctx context.Context, caller int, keys [][]byte, value []byte) error {
+func (r *remote) fill(ctx context.Context, caller int, keys, values [][]byte) error {
 	ops := make([]clientv3.Op, len(keys))
 	for i, key := range keys {
-		ops[i] = clientv3.OpPut(string(key), string(value))
+		ops[i] = clientv3.OpPut(string(key), string(values[i]))
 	}
 	_, err := r.client(caller).Txn(ctx).Then(ops...).Commit()
 	return err

@@ -218,28 +218,3 @@ func (r *report) writers(b *strings.Builder) {
 		measure.Line(b, fmt.Sprint(row.job.Watchers), fmt.Sprint(row.job.Idle), measure.Number(measure.Median(row.writing[etcdKind])), measure.Number(measure.Median(row.writing[keelsonKind])))
 	}
 }
-
-func (r *report) footprint(b *strings.Builder) {
-	for i, f := range r.footprints {
-		if i == 0 {
-			b.WriteByte('\n')
-			measure.Line(b, "", "keys", "etcd", "keelson", "to etcd", "target")
-			measure.Line(b, slices.Repeat([]string{"---"}, 6)...)
-		}
-		add := func(name string, etcd, keelson, want float64, unit func(float64) string) {
-			target := ""
-			if want > 0 {
-				target = measure.Times(want) + measure.Verdict(keelson/etcd <= want)
-			}
-			measure.Line(b, name, fmt.Sprint(f.keys), unit(etcd), unit(keelson), measure.Times(keelson/etcd), target)
-		}
-		bytes := func(n float64) string { return fmt.Sprintf("%.0f MB", n/1e6) }
-		add("memory as it stands", float64(f.resident[0]), float64(f.resident[1]), 0.5, bytes)
-		add("memory after a collection", float64(f.collected[0]), float64(f.collected[1]), 0.5, bytes)
-		add("of which anonymous", float64(f.anonymous[0]), float64(f.anonymous[1]), 0, bytes)
-		if i == 0 {
-			add("start to first write, empty", float64(f.empty[0]), float64(f.empty[1]), 0.1, measure.Span)
-		}
-		add("restart to first write", float64(f.first[0]), float64(f.first[1]), 0.2, measure.Span)
-	}
-}

@@ -89,8 +89,8 @@ func (s spreadTarget) txn(ctx context.Context, caller int, key, value []byte) er
 	return s.of(caller).txn(ctx, caller, key, value)
 }
 
-func (s spreadTarget) fill(ctx context.Context, caller int, keys [][]byte, value []byte) error {
-	return s.of(caller).fill(ctx, caller, keys, value)
+func (s spreadTarget) fill(ctx context.Context, caller int, keys, values [][]byte) error {
+	return s.of(caller).fill(ctx, caller, keys, values)
 }
 
 func (s spreadTarget) watch(ctx context.Context, caller int, from, end []byte) (watcher, error) {

@@ -55,6 +55,16 @@ func (p *Process) Stop() error {
 	return errors.Join(err, p.cmd.Wait())
 }
 
+// Kill ends the process as a crash would, and waits for it.
+func (p *Process) Kill() error {
+	if err := p.cmd.Process.Kill(); err != nil {
+		return err
+	}
+	_ = p.RPC.Close()
+	_ = p.cmd.Wait() // it reports the signal
+	return nil
+}
+
 // Serve answers net/rpc calls to a receiver's methods over two files, as those that Start's process has, until in ends.
 func Serve(receiver any, in io.ReadCloser, out io.WriteCloser) error {
 	connections := rpc.NewServer()
