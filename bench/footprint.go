@@ -132,7 +132,8 @@ func (r *report) footprint(b *strings.Builder) {
 			if want > 0 {
 				target = measure.Times(want) + measure.Verdict(ratio <= want)
 			}
-			measure.Line(b, name, fmt.Sprint(f.keys), unit(measure.Median(etcd)), unit(measure.Median(keelson)), measure.Times(ratio), target)
+			measure.Line(b, name, fmt.Sprint(f.keys),
+				unit(measure.Median(etcd)), unit(measure.Median(keelson)), measure.Times(ratio), target)
 		}
 
 		add("memory as it stands", measure.Bytes, 0.5, 1, func(kind, _ int) float64 { return float64(f.resident[kind]) })
@@ -144,7 +145,9 @@ func (r *report) footprint(b *strings.Builder) {
 
 		rounds := len(f.restarts[etcdKind])
 		if i == 0 {
-			add("start to first write, empty", measure.Span, 0.1, rounds, func(kind, n int) float64 { return float64(f.empty[kind][n].took) })
+			add("start to first write, empty", measure.Span, 0.1, rounds, func(kind, n int) float64 {
+				return float64(f.empty[kind][n].took)
+			})
 		}
 		add("restart after a kill, to first write", measure.Span, 0.4, rounds, func(kind, n int) float64 {
 			return float64(f.restarts[kind][n].took)

@@ -93,7 +93,7 @@ func serveMember(in io.ReadCloser, out io.WriteCloser) error {
 
 // Open starts the server.
 func (m *Member) Open(o Order, opened *Opened) (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute) // a million keys, on a busy machine
 	defer cancel()
 	if o.Profile != "" {
 		if err := m.Profile(o.Profile, nil); err != nil {

@@ -136,9 +136,10 @@ func fillAll(ctx context.Context, t target, keys [][]byte) error {
 		go func() {
 			random := rand.NewChaCha8([32]byte{byte(caller)})
 			for at := caller * fillOps; at < len(keys); at += callers * fillOps {
-				values := make([]byte, fillOps*valueSize)
-				_, _ = random.Read(values) // it cannot fail
-				if err := t.fill(ctx, caller, keys[at:min(at+fillOps, len(keys))], slices.Collect(slices.Chunk(values, valueSize))); err != nil {
+				data := make([]byte, fillOps*valueSize)
+				_, _ = random.Read(data) // it cannot fail
+				values := slices.Collect(slices.Chunk(data, valueSize))
+				if err := t.fill(ctx, caller, keys[at:min(at+fillOps, len(keys))], values); err != nil {
 					failed <- err
 					return
 				}
