@@ -6,11 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// mostHeld limits the bytes of entry data in a Held.
-const mostHeld = 64 << 20
-
 // Held caches the first log entries that a member replays when it starts. Log.Verify has already read them to detect corruption,
 // and Raft would read each from the disk twice more. The cache is released once its last entry has been applied.
+// It has at most wal.MostHeld bytes of entry data.
 type Held struct{ all atomic.Pointer[[]raft.Log] }
 
 // get copies the entry at index into entry, and reports whether it was cached.

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/filesystem"
 	"github.com/keelson-dev/keelson/store/internal/seal"
 	"github.com/keelson-dev/keelson/store/internal/snapshots"
+	"github.com/keelson-dev/keelson/store/internal/wal"
 )
 
 // Log is the disk of a member with a directory: the store's layer on top of a log store. Entries are stored in the format of package seal.
@@ -42,9 +43,9 @@ var _ Disk = (*Log)(nil)
 // the snapshot, or the term of the log.
 func (s *Log) Verify(snapshot uint64) error {
 	var held []raft.Log
-	size := 0
+	size, most := 0, wal.MostHeld()
 	err := s.check(snapshot, func(entry *raft.Log) {
-		if size += len(entry.Data); size <= mostHeld {
+		if size += len(entry.Data); size <= most {
 			held = append(held, *entry)
 		}
 	})

@@ -219,7 +219,7 @@ func (l *Log) replay(number uint64, newest bool, spare []byte) (last, unused []b
 	case newest && beginsFrame(p[at:], s.salt, l.number):
 		l.cut = fmt.Errorf("%s/%s at %d: frame %d is incomplete or corrupt", l.dir, name, at, l.number)
 	}
-	if l.held += len(p); l.held <= mostHeld {
+	if l.held += len(p); l.held <= leastHeld || l.held <= MostHeld() { // which reads files
 		s.held = p
 		return last, nil, nil
 	}

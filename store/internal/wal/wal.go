@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	hostfiles "github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/host/memlimit"
 	"github.com/keelson-dev/keelson/store/internal/fault"
 	"github.com/keelson-dev/keelson/store/internal/filesystem"
 )
@@ -29,9 +30,13 @@ const (
 	keepFree = 2
 	// keepBuffer is the size up to which the buffer for a frame is kept.
 	keepBuffer = 1 << 20
-	// mostHeld bounds what is held of the files between opening and the first write, as who opens a log reads it.
-	mostHeld = 64 << 20
+	// leastHeld is the lower bound of MostHeld.
+	leastHeld = 64 << 20
 )
+
+// MostHeld returns how many bytes of a log may stay in memory after it is opened. A member that starts reads each entry three more times
+// before it has applied them. The limit is small beside that of the process, which also builds its state meanwhile.
+func MostHeld() int { return max(leastHeld, int(memlimit.Bytes()/16)) }
 
 // Open opens or makes a log in dir, which exists. segmentBytes is how large its files become; it may be another one each
 // time. Zero means 16 MiB, and the least is 64 KiB: fault.ErrConfig.
