@@ -91,14 +91,14 @@ func (v *view) compare(c *Compare, may *visitBudget) bool {
 	if len(c.End) == 0 {
 		return c.holds(v.current(c.Key))
 	}
-	any, all, to, cost := false, true, limit(c.End), c.perVisit()
-	v.items.Ascend(mvcc.Text(c.Key), func(newest *mvcc.Version) bool {
-		if to != "" && newest.Name() >= to || !may.take(cost) {
+	any, all, cost := false, true, c.perVisit()
+	v.items.Ascend(mvcc.Text(c.Key), limit(c.End), func(newest *mvcc.Version) bool {
+		if !may.take(cost) {
 			return false
 		}
 		if at := newest.At(v.revision); at != nil {
 			any = true
-			all = c.holds(borrowKV(at))
+			all = c.holds(at)
 		}
 		return all
 	})
@@ -108,13 +108,8 @@ func (v *view) compare(c *Compare, may *visitBudget) bool {
 	return all
 }
 
-// current returns the version of a key that holds at the view's revision, nil if it does not exist. Copy the result to keep it.
-func (v *view) current(key []byte) *KV {
-	if at := v.items.Get(mvcc.Text(key)).At(v.revision); at != nil {
-		return borrowKV(at)
-	}
-	return nil
-}
+// current returns the version of a key that holds at the view's revision, nil if it does not exist.
+func (v *view) current(key []byte) *mvcc.Version { return v.items.Get(mvcc.Text(key)).At(v.revision) }
 
 func next(path *[]bool) bool {
 	succeeded := (*path)[0]
@@ -209,10 +204,10 @@ func (st *state) runPut(put *PutRequest) *mvcc.Version {
 	if put.IgnoreValue || put.IgnoreLease {
 		if current := st.items.Get(mvcc.Text(put.Key)); current != nil && !current.Tombstone() { // also from this transaction
 			if put.IgnoreValue {
-				value = current.Value
+				value = current.Value()
 			}
 			if put.IgnoreLease {
-				lease = current.Lease
+				lease = current.Lease()
 			}
 		}
 	}
@@ -223,14 +218,14 @@ func (st *state) runDelete(del *DeleteRequest) *DeleteResult {
 	res := &DeleteResult{Revision: st.revision}
 	var keys []string
 	st.ascend(del.Key, del.End, st.revision+1, func(v *mvcc.Version) bool {
-		keys = append(keys, string(v.Key))
+		keys = append(keys, v.Name())
 		return true
 	})
 	for _, key := range keys {
 		prev := st.remove(key)
 		res.Deleted++
 		if del.PrevKV {
-			res.PrevKVs = append(res.PrevKVs, KV(prev.KV))
+			res.PrevKVs = appendKV(res.PrevKVs, prev)
 		}
 	}
 	return res

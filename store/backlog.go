@@ -58,7 +58,7 @@ func (b *backlog) read(v *view) (events []watch.Event[Event], through int64, _ e
 
 	var versions []*mvcc.Version
 	v.scan(b.key, b.end, false, func(newest *mvcc.Version) bool {
-		for at := newest.UpTo(b.last); at != nil && at.ModRevision >= b.next; at = at.Prev {
+		for at := newest.UpTo(b.last); at != nil && at.Revision() >= b.next; at = at.Prev() {
 			versions = append(versions, at)
 		}
 		return true

@@ -97,9 +97,9 @@ var knownBugs = []mutant.Edit{
 	}
 	return res, nil
 `},
-	{"state.go", "prev.CreateRevision, prev.Version+1\n		}", `prev.CreateRevision, prev.Version+1
-		} else if bug("create revision survives a deletion") {
-			next.CreateRevision = last.Oldest().ModRevision
+	{"state.go", "prev.Created(), prev.Number()+1\n		}", `prev.Created(), prev.Number()+1
+		} else if last != nil && bug("create revision survives a deletion") {
+			kv.CreateRevision = last.AppendAfter(nil, nil)[0].Revision()
 		}`},
 }
 

@@ -101,7 +101,8 @@
 // # Ownership
 //
 // Byte slices passed in are copied where they are kept. Byte slices and pointers handed out are shared with the store
-// and with all other readers: they must not be changed.
+// and with all other readers: they must not be changed, and the store never changes them. A key can share up to 2 kB of memory
+// with its value, so clone keys that you keep without their values.
 //
 // # Concurrency and lifetime
 //

@@ -21,6 +21,7 @@ type machine struct {
 	onFail    func(error)
 	failed    atomic.Pointer[error]
 	index     atomic.Uint64 // of the newest entry, of commands and configurations, that was applied
+	unwatched atomic.Uint64 // the entries up to this one are applied before Open returns, and so before there is a watcher
 	halted    func() error  // not nil when the member has stopped or is closing; may not be set
 	restoring error         // of the newest Restore
 	// owned, if set, is called when an entry is about to run, with its first command. It returns the batch that the entry
@@ -75,6 +76,8 @@ func (m *machine) ApplyBatch(entries []*raft.Log) []any {
 	if m.moving != nil {
 		m.moving()
 	}
+	last := entries[len(entries)-1].Index
+	m.state.unwatched = last <= m.unwatched.Load()
 	answers := make([]any, len(entries))
 	reader := m.read(entries)
 	for i, entry := range entries {
@@ -89,7 +92,6 @@ func (m *machine) ApplyBatch(entries []*raft.Log) []any {
 		}
 		reader.release(e)
 	}
-	last := entries[len(entries)-1].Index
 	m.show()
 	m.index.Store(last)
 	if m.held != nil {

@@ -15,12 +15,25 @@ type KV struct {
 	Lease int64
 }
 
-// kvOf returns a version as callers see it. It shares only the key and the value: a pointer into v would keep all earlier versions in
-// memory, also after a compaction.
-func kvOf(v *mvcc.Version) *KV { return new(KV(v.KV)) }
+// load sets kv to a version. It shares only the key and the value, and so keeps no other version in memory.
+func (kv *KV) load(v *mvcc.Version) { v.Load((*mvcc.KV)(kv)) }
 
-// borrowKV is kvOf without the copy, for a result that is not kept.
-func borrowKV(v *mvcc.Version) *KV { return (*KV)(&v.KV) }
+// kvOf returns a version as callers see it, or nil for nil.
+func kvOf(v *mvcc.Version) *KV {
+	if v == nil {
+		return nil
+	}
+	kv := new(KV)
+	kv.load(v)
+	return kv
+}
+
+// appendKV appends a version to kvs.
+func appendKV(kvs []KV, v *mvcc.Version) []KV {
+	kvs = append(kvs, KV{})
+	kvs[len(kvs)-1].load(v)
+	return kvs
+}
 
 // RangeRequest asks for keys. Which ones is said by Key and End, here and in every other request that has both:
 //

@@ -222,6 +222,7 @@ func (m *member) lone() bool { return m.store.Name() == "" }
 
 // leadAlone stands for election now, instead of when the election time-out has passed, and waits for it.
 func (m *member) leadAlone(ctx context.Context) error {
+	m.machine.unwatched.Store(m.raft.LastIndex()) // it leads only when it has applied a later entry
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(m.self), Addr: []byte(m.addr)}
 	delivering, cancel := context.WithCancel(ctx)
 	defer cancel()

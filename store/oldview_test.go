@@ -56,8 +56,8 @@ func TestOldViews(t *testing.T) {
 			require.Equal(t, a.changes, a.view.history(max(2, a.view.compacted+1), a.view.revision, 0))
 		}
 		for _, v := range st.touched {
-			require.Same(t, v, st.items.Get(v.Name()).UpTo(v.ModRevision), "what is touched is what is kept")
-			require.Nil(t, v.Moved)
+			require.Same(t, v, st.items.Get(v.Name()).UpTo(v.Revision()), "what is touched is what is kept")
+			require.Same(t, v, v.TakeMoved())
 		}
 	}
 }

@@ -5,6 +5,9 @@ import "github.com/keelson-dev/keelson/watch"
 // publish makes the state machine's changes visible: first to reads, then to watchers, so that a client that learns of a revision can read
 // it. The state machine's goroutine calls it.
 func (s *Store) publish(st *state) {
+	if st.unwatched {
+		s.skipEvents(st)
+	}
 	before, v := s.current.Load(), st.snapshot()
 	changes, notes := st.drain()
 	s.current.Store(v)
@@ -22,6 +25,17 @@ func (s *Store) publish(st *state) {
 	}
 	s.leaseAges.note(notes, v)
 	s.leaseKeeper.note(notes)
+}
+
+// skipEvents replaces the watch log, which no watcher reads, with one that begins after changes that have no events. As after a snapshot,
+// later watchers get those from the versions.
+func (s *Store) skipEvents(st *state) {
+	log, _ := newLog(s, st.revision) // it fails only for a negative revision
+	log.Compact(max(0, st.compacted-1))
+	old := logOf(s)
+	st.events, st.log = nil, log
+	s.log.Store(log)
+	old.Close(ErrClosed)
 }
 
 // install replaces the whole state: at startup, after a restore, and when a member that had fallen behind receives a snapshot. In the last

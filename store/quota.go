@@ -260,7 +260,7 @@ func (st *state) putSize(put *PutRequest) int64 {
 	if put.IgnoreValue {
 		value = 0
 		if current := st.current(put.Key); current != nil {
-			value = len(current.Value)
+			value = len(current.Value())
 		}
 	}
 	return int64(len(put.Key)+value) + mvcc.VersionOverhead

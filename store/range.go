@@ -41,7 +41,7 @@ func (v *view) scan(start, end []byte, descending bool, visit func(newest *mvcc.
 	case descending:
 		v.items.Descend(to, func(newest *mvcc.Version) bool { return newest.Name() >= from && visit(newest) })
 	default:
-		v.items.Ascend(from, func(newest *mvcc.Version) bool { return (to == "" || newest.Name() < to) && visit(newest) })
+		v.items.Ascend(from, to, visit)
 	}
 }
 
@@ -97,24 +97,24 @@ func (v *view) rangeAt(req *RangeRequest) RangeResult {
 		case res.More:
 			return !known
 		default:
-			res.KVs = append(res.KVs, req.result(at))
+			res.KVs = req.appendResult(res.KVs, at)
 		}
 		return true
 	})
 
 	for _, at := range best.sorted() {
-		res.KVs = append(res.KVs, req.result(at))
+		res.KVs = req.appendResult(res.KVs, at)
 	}
 	return res
 }
 
-// result returns a version as the range asks for it.
-func (r *RangeRequest) result(at *mvcc.Version) KV {
-	kv := KV(at.KV)
+// appendResult appends a version as the range asks for it.
+func (r *RangeRequest) appendResult(kvs []KV, at *mvcc.Version) []KV {
+	kvs = appendKV(kvs, at)
 	if r.KeysOnly {
-		kv.Value = nil
+		kvs[len(kvs)-1].Value = nil
 	}
-	return kv
+	return kvs
 }
 
 // ranking keeps the versions that sort first. Equal ones stay in the order in which they were added.
@@ -150,7 +150,7 @@ func (r *ranking) compare(a, b *mvcc.Version) int {
 	if r.descending {
 		a, b = b, a
 	}
-	return r.by.compare(borrowKV(a), borrowKV(b))
+	return r.by.compare(a, b)
 }
 
 // ordered reports whether the result is in ascending order of keys.
@@ -163,23 +163,23 @@ func (r *RangeRequest) bounded() bool {
 
 // within applies the bounds on revisions.
 func (r *RangeRequest) within(v *mvcc.Version) bool {
-	return (r.MinModRevision == 0 || v.ModRevision >= r.MinModRevision) &&
-		(r.MaxModRevision == 0 || v.ModRevision <= r.MaxModRevision) &&
-		(r.MinCreateRevision == 0 || v.CreateRevision >= r.MinCreateRevision) &&
-		(r.MaxCreateRevision == 0 || v.CreateRevision <= r.MaxCreateRevision)
+	return (r.MinModRevision == 0 || v.Revision() >= r.MinModRevision) &&
+		(r.MaxModRevision == 0 || v.Revision() <= r.MaxModRevision) &&
+		(r.MinCreateRevision == 0 || v.Created() >= r.MinCreateRevision) &&
+		(r.MaxCreateRevision == 0 || v.Created() <= r.MaxCreateRevision)
 }
 
-func (t SortTarget) compare(a, b *KV) int {
+func (t SortTarget) compare(a, b *mvcc.Version) int {
 	switch t {
 	case SortByVersion:
-		return cmp.Compare(a.Version, b.Version)
+		return cmp.Compare(a.Number(), b.Number())
 	case SortByCreate:
-		return cmp.Compare(a.CreateRevision, b.CreateRevision)
+		return cmp.Compare(a.Created(), b.Created())
 	case SortByMod:
-		return cmp.Compare(a.ModRevision, b.ModRevision)
+		return cmp.Compare(a.Revision(), b.Revision())
 	case SortByValue:
-		return bytes.Compare(a.Value, b.Value)
+		return bytes.Compare(a.Value(), b.Value())
 	default:
-		return bytes.Compare(a.Key, b.Key)
+		return cmp.Compare(a.Name(), b.Name())
 	}
 }

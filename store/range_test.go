@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -134,9 +135,9 @@ func TestSortedRanges(t *testing.T) {
 		req.Limit = []int64{0, 1, 2, 7, 100, math.MaxInt64}[random.IntN(6)]
 		slices.SortStableFunc(want.KVs, func(a, b KV) int {
 			if req.SortDescend {
-				return req.SortBy.compare(&b, &a)
+				return compareKVs(req.SortBy, b, a)
 			}
-			return req.SortBy.compare(&a, &b)
+			return compareKVs(req.SortBy, a, b)
 		})
 		if want.More = req.Limit > 0 && int64(len(want.KVs)) > req.Limit; want.More {
 			want.KVs = want.KVs[:req.Limit]
@@ -148,4 +149,14 @@ func TestSortedRanges(t *testing.T) {
 		}
 		require.Equal(t, want, st.rangeAt(&req), "%+v", req)
 	}
+}
+
+func compareKVs(by SortTarget, a, b KV) int {
+	return [...]int{
+		SortByKey:     bytes.Compare(a.Key, b.Key),
+		SortByVersion: cmp.Compare(a.Version, b.Version),
+		SortByCreate:  cmp.Compare(a.CreateRevision, b.CreateRevision),
+		SortByMod:     cmp.Compare(a.ModRevision, b.ModRevision),
+		SortByValue:   bytes.Compare(a.Value, b.Value),
+	}[by]
 }

@@ -142,10 +142,9 @@ func (st *state) renew() error {
 	}
 	var newest mvcc.Tree
 	st.bytes, st.touched = 0, nil
-	st.items.Ascend("", func(v *mvcc.Version) bool {
+	st.items.Ascend("", "", func(v *mvcc.Version) bool {
 		if !v.Tombstone() {
-			v.Follow(nil)
-			newest.Set(v)
+			newest.Set(v.Follow(nil))
 			st.bytes += mvcc.VersionSize(v)
 		}
 		return true

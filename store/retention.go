@@ -80,7 +80,7 @@ func (v *view) beyond(limit int64) int64 {
 		if before := version.Before(); before != nil {
 			history -= mvcc.VersionSize(before)
 		}
-		revision := version.ModRevision
+		revision := version.Revision()
 		if version.Tombstone() { // it stays for watchers until a later revision is compacted
 			history -= mvcc.VersionSize(version)
 			revision++

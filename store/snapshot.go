@@ -77,20 +77,23 @@ func (v *view) encodeWith(out io.Writer, sessions ordered.Tree[*session]) error 
 		return w.err == nil
 	})
 	w.int(int64(v.items.Size()))
-	v.items.Ascend("", func(newest *mvcc.Version) bool {
-		newest = newest.UpTo(v.revision)
-		w.bytes(newest.Key)
-		w.int(int64(newest.Depth) + 1)
-		for _, ver := range newest.Since(newest.Oldest()) {
-			w.int(ver.ModRevision)
-			w.int(int64(ver.Sub))
-			w.int(ver.Version)
+	var versions []*mvcc.Version
+	v.items.Ascend("", "", func(newest *mvcc.Version) bool {
+		var kv KV
+		kv.load(newest)
+		w.bytes(kv.Key)
+		versions = newest.UpTo(v.revision).AppendAfter(versions[:0], nil)
+		w.int(int64(len(versions)))
+		for _, ver := range versions {
+			w.int(ver.Revision())
+			w.int(int64(ver.Sub()))
+			w.int(ver.Number())
 			if ver.Tombstone() {
 				continue
 			}
-			w.int(ver.CreateRevision)
-			w.int(ver.Lease)
-			w.bytes(ver.Value)
+			w.int(ver.Created())
+			w.int(ver.Lease())
+			w.bytes(ver.Value())
 		}
 		return w.err == nil
 	})
@@ -126,7 +129,8 @@ func (v *view) encodeWith(out io.Writer, sessions ordered.Tree[*session]) error 
 type snapshotReader struct {
 	in       io.Reader
 	piece    []byte
-	at, end  int // of the piece: what is next, and how much of it is filled
+	long     []byte // the last byte string that was larger than a piece
+	at, end  int    // of the piece: what is next, and how much of it is filled
 	sum      uint32
 	unsummed int // where in the piece that begins which the sum lacks
 	err      error
@@ -200,6 +204,7 @@ func (r *snapshotReader) int() int64 {
 	return n
 }
 
+// bytes reads a byte string, which is nil if it is empty. It is valid until the next read.
 func (r *snapshotReader) bytes() []byte {
 	n := r.int()
 	if n > maxSnapshotField {
@@ -209,32 +214,35 @@ func (r *snapshotReader) bytes() []byte {
 		return nil
 	}
 	if n <= int64(len(r.piece)) {
-		p := make([]byte, n)
-		r.full(p)
-		return p
+		return r.take(int(n))
 	}
+
 	// A length from a damaged file must not allocate more than the file has.
-	var all []byte
-	for left := int(n); left > 0 && r.err == nil; left = int(n) - len(all) {
-		some := min(left, len(r.piece))
-		all = append(all, make([]byte, some)...)
-		r.full(all[len(all)-some:])
+	r.long = r.long[:0]
+	for len(r.long) < int(n) && r.err == nil {
+		r.long = append(r.long, r.take(min(int(n)-len(r.long), len(r.piece)))...)
 	}
-	return all
+	return r.long
+}
+
+// text reads a byte string into memory of its own.
+func (r *snapshotReader) text() string { return string(r.bytes()) }
+
+// take reads n bytes, at most a piece. They are valid until the next read, and nil after an error.
+func (r *snapshotReader) take(n int) []byte {
+	next := r.next(n)
+	if len(next) < n {
+		r.fail(io.ErrUnexpectedEOF)
+	}
+	if r.err != nil {
+		return nil
+	}
+	r.at += n
+	return next[:n]
 }
 
 // full fills p, which is not larger than a piece.
-func (r *snapshotReader) full(p []byte) {
-	next := r.next(len(p))
-	if r.err != nil {
-		return
-	}
-	if len(next) < len(p) {
-		r.fail(io.ErrUnexpectedEOF)
-		return
-	}
-	r.at += copy(p, next)
-}
+func (r *snapshotReader) full(p []byte) { copy(p, r.take(len(p))) }
 
 // decodeSnapshot reads a snapshot into a new state and verifies it. supported is the newest version of the formats
 // that may be read.
@@ -324,9 +332,9 @@ func (r *snapshotReader) sessions(st *state) {
 func (r *snapshotReader) members(st *state) {
 	last := ""
 	for n := r.int(); n > 0 && r.err == nil; n-- {
-		a := attributes{name: string(r.bytes()), version: r.uint()}
+		a := attributes{name: r.text(), version: r.uint()}
 		for i := r.int(); i > 0 && r.err == nil; i-- {
-			a.urls = append(a.urls, string(r.bytes()))
+			a.urls = append(a.urls, r.text())
 		}
 		a.alarms = AlarmKind(r.byte())
 		if r.err == nil && a.name <= last && len(st.members) > 0 {
@@ -338,48 +346,54 @@ func (r *snapshotReader) members(st *state) {
 }
 
 func (r *snapshotReader) items(st *state) {
+	var key []byte
 	last := ""
 	for n := r.int(); n > 0 && r.err == nil; n-- {
-		key := r.bytes()
+		key = append(key[:0], r.bytes()...)
 		if r.err == nil && mvcc.Text(key) <= last {
 			r.fail(fmt.Errorf("%w: snapshot has key %q after %q", ErrCorrupt, key, last))
 		}
-		last = mvcc.Text(key)
-		var versions []*mvcc.Version
-		revision := int64(0)
-		count := r.int()
-		for i := int64(0); i < count && r.err == nil; i++ {
-			v := &mvcc.Version{}
-			v.Key, v.ModRevision, v.Sub, v.Version = key, r.int(), int32(r.int()), r.int()
-			if !v.Tombstone() {
-				v.CreateRevision, v.Lease, v.Value = r.int(), r.int(), r.bytes()
-			}
-			if r.err == nil && (v.ModRevision <= revision || v.ModRevision > st.revision) {
-				r.fail(fmt.Errorf("%w: snapshot has revision %d of key %q after %d", ErrCorrupt, v.ModRevision, key, revision))
-			}
-			revision = v.ModRevision
-			versions = append(versions, v)
-			st.bytes += mvcc.VersionSize(v)
-			if v.ModRevision >= st.compacted {
-				st.touched = append(st.touched, v)
-			}
-		}
-		if r.err == nil && count == 0 {
-			r.fail(fmt.Errorf("%w: snapshot has no version of key %q", ErrCorrupt, key))
-		}
+		newest := r.versions(st, key)
 		if r.err != nil {
 			return
 		}
-		newest := mvcc.Chain(versions)
+
+		last = newest.Name()
 		st.items.Set(newest)
 		if !newest.Tombstone() {
 			st.keys++
 			st.live += mvcc.VersionSize(newest)
-			if newest.Lease != 0 {
-				st.attached.ReplaceOrInsert(attachment{newest.Lease, newest.Name()})
+			if newest.Lease() != 0 {
+				st.attached.ReplaceOrInsert(attachment{newest.Lease(), newest.Name()})
 			}
 		}
 	}
+}
+
+// versions reads the versions of a key, and returns the newest.
+func (r *snapshotReader) versions(st *state, key []byte) (newest *mvcc.Version) {
+	count := r.int()
+	if count == 0 {
+		r.fail(fmt.Errorf("%w: snapshot has no version of key %q", ErrCorrupt, key))
+	}
+
+	for revision := int64(0); count > 0 && r.err == nil; count-- {
+		kv := mvcc.KV{Key: key, ModRevision: r.int()}
+		sub := int32(r.int())
+		if kv.Version = r.int(); kv.Version != 0 {
+			kv.CreateRevision, kv.Lease, kv.Value = r.int(), r.int(), r.bytes()
+		}
+		if kv.ModRevision <= revision || kv.ModRevision > st.revision {
+			r.fail(fmt.Errorf("%w: snapshot has revision %d of key %q after %d", ErrCorrupt, kv.ModRevision, key, revision))
+		}
+
+		newest, revision = mvcc.New(&kv, sub, newest), kv.ModRevision
+		st.bytes += mvcc.VersionSize(newest)
+		if revision >= st.compacted {
+			st.touched = append(st.touched, newest)
+		}
+	}
+	return newest
 }
 
 // restore reads a snapshot as the beginning of a new store: the newest versions only, at a revision far above.

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"hash/crc32"
 	"slices"
 	"sort"
@@ -73,6 +72,9 @@ type state struct {
 	sub      int32
 	last     *view // the newest snapshot, whose trees are shared as long as they don't change
 	dirty    struct{ items, leases, attached bool }
+
+	// unwatched means that no watcher can exist before the next publish, so the changes need no events.
+	unwatched bool
 }
 
 // leaseNote tells the keeper of time that a lease was granted or renewed, or is gone.
@@ -128,7 +130,9 @@ func (st *state) snapshot() *view {
 // expect makes room for what so many commands will change, since it is likely one event each.
 func (st *state) expect(commands int) {
 	st.events = slices.Grow(st.events, commands)
-	st.buffer = slices.Grow(st.buffer, commands)
+	if !st.unwatched {
+		st.buffer = slices.Grow(st.buffer, commands)
+	}
 }
 
 // drain returns what has changed since the last call.
@@ -284,38 +288,30 @@ func (st *state) commit() {
 
 // put appends a version; the caller has begun a revision. It returns the version before, nil if the key did not exist.
 func (st *state) put(key, value []byte, lease int64) *mvcc.Version {
-	revision := st.revision + 1
-	place := st.items.Find(mvcc.Text(key))
-	var prev *mvcc.Version // unless it is a tombstone
-	next := &mvcc.Version{Sub: st.sub}
-	next.Value = bytes.Clone(value)
-	next.ModRevision, next.CreateRevision, next.Version, next.Lease = revision, revision, 1, lease
-	if place != nil {
-		last := *place
-		next.Key = last.Key
-		if !last.Tombstone() {
+	var next, prev *mvcc.Version
+	st.items.Append(mvcc.Text(key), func(last *mvcc.Version) *mvcc.Version {
+		revision := st.revision + 1
+		kv := mvcc.KV{Key: key, Value: value, CreateRevision: revision, ModRevision: revision, Version: 1, Lease: lease}
+		if last != nil && !last.Tombstone() {
 			prev = last
-			next.CreateRevision, next.Version = prev.CreateRevision, prev.Version+1
+			kv.CreateRevision, kv.Version = prev.Created(), prev.Number()+1
 		}
-		next.Follow(last)
-	} else {
-		next.Key = bytes.Clone(key)
-	}
+		next = mvcc.New(&kv, st.sub, last)
+		return next
+	})
+
 	name := next.Name()
-	if prev == nil || prev.Lease != lease {
+	if prev == nil || prev.Lease() != lease {
 		if prev != nil {
-			st.detach(prev.Lease, name)
+			st.detach(prev.Lease(), name)
 		}
 		st.attach(lease, name)
 	}
-	if prev != nil {
-		mvcc.Replace(place, next)
-	} else {
+	if prev == nil { // otherwise no node has changed, so the last snapshot's tree has the version too
 		st.keys++
-		st.items.Set(next)
 		st.dirty.items = true
 	}
-	st.record(next, Event{Type: EventPut, KV: kvOf(next)}, prev)
+	st.record(next, prev)
 	return prev
 }
 
@@ -325,19 +321,17 @@ func (st *state) remove(key string) *mvcc.Version {
 	if prev == nil || prev.Tombstone() {
 		return nil
 	}
-	next := &mvcc.Version{Sub: st.sub}
-	next.Key, next.ModRevision = prev.Key, st.revision+1
-	next.Follow(prev)
+	next := mvcc.New(&mvcc.KV{Key: []byte(key), ModRevision: st.revision + 1}, st.sub, prev)
 	st.keys--
-	st.detach(prev.Lease, key)
+	st.detach(prev.Lease(), key)
 	st.items.Set(next)
 	st.dirty.items = true
-	st.record(next, Event{Type: EventDelete, KV: kvOf(next)}, prev)
+	st.record(next, prev)
 	return prev
 }
 
 // record takes note of a version that is in its place.
-func (st *state) record(next *mvcc.Version, event Event, prev *mvcc.Version) {
+func (st *state) record(next, prev *mvcc.Version) {
 	st.touched = append(st.touched, next)
 	size := mvcc.VersionSize(next)
 	st.bytes += size
@@ -347,10 +341,20 @@ func (st *state) record(next *mvcc.Version, event Event, prev *mvcc.Version) {
 	}
 	if prev != nil {
 		st.live -= mvcc.VersionSize(prev)
-		size += int64(len(prev.Value))
-		event.PrevKV = kvOf(prev)
+		size += int64(len(prev.Value()))
 	}
-	st.buffer = append(st.buffer, watch.Event[Event]{Key: next.Name(), Value: event, Size: int(size)})
+	if !st.unwatched {
+		st.buffer = append(st.buffer, eventOf(next, size))
+	}
+}
+
+// eventOf returns the event that wrote a version, which counts for size bytes in the watch log.
+func eventOf(v *mvcc.Version, size int64) watch.Event[Event] {
+	event := Event{Type: EventPut, KV: kvOf(v), PrevKV: kvOf(v.Before())}
+	if v.Tombstone() {
+		event.Type = EventDelete
+	}
+	return watch.Event[Event]{Key: mvcc.Text(event.KV.Key), Value: event, Size: int(size)}
 }
 
 func (st *state) revoke(id int64) result {
@@ -386,27 +390,24 @@ func (st *state) compact(revision int64) result {
 	st.compacted = revision
 	done := 0
 	for _, v := range st.touched {
-		if v.ModRevision > revision {
+		if v.Revision() > revision {
 			break
 		}
-		if v.ModRevision < revision { // those at revision itself may be tombstones that the next compaction drops
+		if v.Revision() < revision { // those at revision itself may be tombstones that the next compaction drops
 			done++
 		}
 		st.trim(v.Name(), revision)
 	}
-	kept := st.touched[done:]
-	st.touched = slices.Clone(kept)
-	for i, v := range kept {
-		if v.Moved != nil {
-			st.touched[i], v.Moved = v.Moved, nil
-		}
+	st.touched = slices.Clone(st.touched[done:])
+	for i, v := range st.touched {
+		st.touched[i] = v.TakeMoved()
 	}
 	return result{}
 }
 
 // trim drops the versions of a key that a compaction ends: all before the one that holds at revision, and that one
-// too if it is a tombstone from before, of which no watch can still tell. What is kept is copied: older views go on
-// with all of it.
+// too if it is a tombstone from before, of which no watch can still tell. What is kept is linked again: older views
+// go on with all of it.
 func (st *state) trim(key string, revision int64) {
 	newest := st.items.Get(key)
 	if newest == nil {
@@ -416,14 +417,14 @@ func (st *state) trim(key string, revision int64) {
 	if holds == nil {
 		return
 	}
-	drop := holds.Prev
-	if holds.Tombstone() && holds.ModRevision < revision {
+	drop := holds.Prev()
+	if holds.Tombstone() && holds.Revision() < revision {
 		drop = holds
 	}
 	if drop == nil {
 		return
 	}
-	for v := drop; v != nil; v = v.Prev {
+	for v := drop; v != nil; v = v.Prev() {
 		st.bytes -= mvcc.VersionSize(v)
 	}
 	st.dirty.items = true
@@ -431,14 +432,7 @@ func (st *state) trim(key string, revision int64) {
 		st.items.Remove(key)
 		return
 	}
-	kept := newest.Since(drop)[1:]
-	for i, v := range kept {
-		copied := *v
-		if kept[i] = &copied; v.ModRevision >= revision { // it is among those that were touched
-			v.Moved = &copied
-		}
-	}
-	st.items.Set(mvcc.Chain(kept))
+	st.items.Set(newest.Without(drop, revision)) // the versions from revision on stay in touched
 }
 
 // history returns the changes of the revisions from from to to, all of which are known and not compacted: not more
@@ -449,30 +443,24 @@ func (v *view) history(from, to int64, limit int) []change {
 
 // touchedSince returns the versions from a revision on, which is not compacted, in the order in which they were made.
 func (v *view) touchedSince(from int64) []*mvcc.Version {
-	return v.touched[sort.Search(len(v.touched), func(i int) bool { return v.touched[i].ModRevision >= from }):]
+	return v.touched[sort.Search(len(v.touched), func(i int) bool { return v.touched[i].Revision() >= from }):]
 }
 
 // changesOf is history for versions that are in the order in which they were made.
 func changesOf(versions []*mvcc.Version, to int64, limit int) (changes []change) {
+	changes = slices.Grow(changes, min(limit, len(versions)))
 	for _, at := range versions {
-		if at.ModRevision > to {
+		if at.Revision() > to {
 			break
 		}
-		if n := len(changes); n == 0 || changes[n-1].revision != at.ModRevision {
+		if n := len(changes); n == 0 || changes[n-1].revision != at.Revision() {
 			if n > 0 && n == limit {
 				break
 			}
-			changes = append(changes, change{revision: at.ModRevision})
-		}
-		event := Event{Type: EventPut, KV: kvOf(at)}
-		if at.Tombstone() {
-			event.Type = EventDelete
-		}
-		if before := at.Before(); before != nil {
-			event.PrevKV = kvOf(before)
+			changes = append(changes, change{revision: at.Revision()})
 		}
 		last := &changes[len(changes)-1]
-		last.events = append(last.events, watch.Event[Event]{Key: at.Name(), Value: event, Size: int(mvcc.VersionSize(at))})
+		last.events = append(last.events, eventOf(at, mvcc.VersionSize(at)))
 	}
 	return changes
 }

@@ -52,7 +52,7 @@ func TestCompactionAtDeletion(t *testing.T) {
 	compact(5)
 	require.Equal(t, 1, st.items.Size())
 	only := st.items.Get("b")
-	require.Nil(t, only.Prev)
+	require.Nil(t, only.Prev())
 	require.Equal(t, mvcc.VersionSize(only), st.bytes)
 	require.Equal(t, []*mvcc.Version{only}, st.touched)
 }
@@ -84,10 +84,10 @@ func TestViewsAreImmutable(t *testing.T) {
 	put("3")
 	c := command{kind: commandCompact, revision: st.revision}
 	require.NoError(t, st.apply(&c, 1).err)
-	require.Equal(t, "2", string(v.current([]byte("a")).Value))
+	require.Equal(t, "2", string(v.current([]byte("a")).Value()))
 	old := v.rangeAt(&RangeRequest{Key: []byte("a"), Revision: 2})
 	require.Equal(t, "1", string(old.KVs[0].Value))
-	require.Equal(t, "3", string(st.snapshot().current([]byte("a")).Value))
+	require.Equal(t, "3", string(st.snapshot().current([]byte("a")).Value()))
 }
 
 // TestUnknownEntryStops shows that a member stops when it meets an entry it can't read, instead of going on without it.

@@ -161,7 +161,8 @@ func (s *Store) Get(ctx context.Context, key []byte) (kv KV, found bool, err err
 		return KV{}, false, err
 	}
 	if current := v.current(key); current != nil {
-		return *current, true, nil
+		kv.load(current)
+		return kv, true, nil
 	}
 	return KV{}, false, nil
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+
+	"github.com/keelson-dev/keelson/store/internal/mvcc"
 )
 
 // Txn runs Then if all Compares hold, else Else, in one revision. All compares, those of nested transactions too,
@@ -91,25 +93,25 @@ type OpResult struct {
 }
 
 // holds compares with one version; nil means that there is none.
-func (c *Compare) holds(kv *KV) bool {
+func (c *Compare) holds(v *mvcc.Version) bool {
 	var order int
 	if c.Target == CompareValue {
-		if kv == nil {
+		if v == nil {
 			return false
 		}
-		order = bytes.Compare(kv.Value, c.Value)
+		order = bytes.Compare(v.Value(), c.Value)
 	} else {
 		var n int64
-		if kv != nil {
+		if v != nil {
 			switch c.Target {
 			case CompareVersion:
-				n = kv.Version
+				n = v.Number()
 			case CompareCreate:
-				n = kv.CreateRevision
+				n = v.Created()
 			case CompareMod:
-				n = kv.ModRevision
+				n = v.Revision()
 			case CompareLease:
-				n = kv.Lease
+				n = v.Lease()
 			}
 		}
 		order = cmp.Compare(n, c.Number)

@@ -42,4 +42,9 @@ func TestVersions(t *testing.T) {
 	require.NoError(t, s.Compact(t.Context(), last))
 	require.Equal(t, []string{"3"}, values())
 	require.Empty(t, View{}.Versions(key))
+
+	v, err := s.View(t.Context())
+	require.NoError(t, err)
+	put("4")
+	require.Len(t, v.Versions(key), 1, "a view does not get later versions")
 }

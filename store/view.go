@@ -41,7 +41,8 @@ func (v View) Get(key []byte) (kv KV, found bool) {
 		return KV{}, false
 	}
 	if current := v.at.current(key); current != nil {
-		return *current, true
+		kv.load(current)
+		return kv, true
 	}
 	return KV{}, false
 }
@@ -70,9 +71,9 @@ func (v View) Versions(key []byte) []KV {
 		return nil
 	}
 	var out []KV
-	for each := v.at.items.Get(mvcc.Text(key)); each != nil; each = each.Prev {
-		out = append(out, KV(each.KV))
-		if each.ModRevision <= v.at.compacted {
+	for each := v.at.items.Get(mvcc.Text(key)).UpTo(v.at.revision); each != nil; each = each.Prev() {
+		out = appendKV(out, each)
+		if each.Revision() <= v.at.compacted {
 			break
 		}
 	}

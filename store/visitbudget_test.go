@@ -98,7 +98,7 @@ func TestPassage(t *testing.T) {
 		var one, two mvcc.Tree
 		var all []*mvcc.Version
 		for i := range 2000 {
-			v := &mvcc.Version{KV: mvcc.KV{Key: fmt.Appendf(nil, "k/%05d", i), Version: int64(random.IntN(3))}}
+			v := mvcc.New(&mvcc.KV{Key: fmt.Appendf(nil, "k/%05d", i), Version: int64(random.IntN(3))}, 0, nil)
 			all = append(all, v)
 			one.Set(all[i])
 		}
@@ -112,7 +112,7 @@ func TestPassage(t *testing.T) {
 			}
 			enough := int64(random.IntN(3) * random.IntN(200))
 			want, live := int64(1), int64(0)
-			one.Ascend(string(from), func(v *mvcc.Version) bool {
+			one.Ascend(string(from), "", func(v *mvcc.Version) bool {
 				if to := limit(end); to != "" && v.Name() >= to {
 					return false
 				}

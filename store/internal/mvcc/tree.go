@@ -1,7 +1,9 @@
 package mvcc
 
 import (
+	"cmp"
 	"encoding/binary"
+	"strings"
 	"sync/atomic"
 	"unsafe"
 )
@@ -25,6 +27,8 @@ type Tree struct {
 }
 
 // node is a leaf, or has children: then its keys are lower bounds of what each of them has.
+//
+// The prefix and the bounds are copies. They outlive the versions that they were taken from, whose keys would keep their values in memory.
 type node struct {
 	n      int
 	inner  *inner
@@ -67,12 +71,6 @@ func (nd *node) at(i int) *Version {
 	return (*Version)(atomic.LoadPointer((*unsafe.Pointer)(unsafe.Pointer(&nd.newest[i]))))
 }
 
-// Replace puts a version in the place that find has returned, of one which exists, as this one does; also in the copies
-// of the tree.
-func Replace(place **Version, next *Version) {
-	atomic.StorePointer((*unsafe.Pointer)(unsafe.Pointer(place)), unsafe.Pointer(next))
-}
-
 // find returns the place of the first key that is not below key, and whether it is key.
 func (nd *node) find(key string) (i int, is bool) {
 	skip := len(nd.prefix)
@@ -91,22 +89,32 @@ func (nd *node) find(key string) (i int, is bool) {
 			hi = mid
 		}
 	}
-	// Where heads are equal, what is behind them decides. If nothing is, that need not be looked at: it is elsewhere in
-	// memory.
-	for ; lo < nd.n && nd.heads[lo] == h; lo++ {
-		k := nd.key(lo)
-		switch all := skip + 8; {
-		case len(k) <= all && len(key) <= all:
-			if len(k) >= len(key) {
-				return lo, len(k) == len(key)
-			}
-		case k == key:
-			return lo, true
-		case k > key:
-			return lo, false
+
+	// Among equal heads the keys decide. They are elsewhere in memory, and there can be many, so this search is binary too.
+	hi = lo
+	for hi < nd.n && nd.heads[hi] == h {
+		hi++
+	}
+	for lo < hi {
+		mid := (lo + hi) / 2
+		switch order := compareFrom(nd.key(mid), key, skip+8); {
+		case order == 0:
+			return mid, true
+		case order < 0:
+			lo = mid + 1
+		default:
+			hi = mid
 		}
 	}
 	return lo, false
+}
+
+// compareFrom compares keys whose first n bytes are equal, if padded with zeros. It reads neither of them if one has no more than those.
+func compareFrom(a, b string, n int) int {
+	if len(a) <= n || len(b) <= n {
+		return cmp.Compare(len(a), len(b))
+	}
+	return strings.Compare(a[n:], b[n:])
 }
 
 // child returns the place of the child that has key, if any has; what is below all bounds belongs to the first.
@@ -125,7 +133,9 @@ func (nd *node) index() {
 	for same < min(len(first), len(last)) && first[same] == last[same] {
 		same++
 	}
-	nd.prefix = first[:same]
+	if nd.prefix != first[:same] {
+		nd.prefix = strings.Clone(first[:same])
+	}
 	for i := range nd.n {
 		nd.heads[i] = head(nd.key(i)[same:])
 	}
@@ -169,7 +179,7 @@ func (nd *node) insert(i int, key string, v *Version, kid *node) {
 	} else {
 		copy(nd.inner.keys[i+1:nd.n+1], nd.inner.keys[i:nd.n])
 		copy(nd.inner.kids[i+1:nd.n+1], nd.inner.kids[i:nd.n])
-		nd.inner.keys[i], nd.inner.kids[i] = key, kid
+		nd.inner.keys[i], nd.inner.kids[i] = strings.Clone(key), kid
 	}
 	nd.n++
 	nd.live += weight(v, kid)
@@ -239,22 +249,6 @@ func (t *Tree) Copied() Tree {
 	return now
 }
 
-// Find returns where the newest version of a key is, nil if there is none: in what copies may share, so that only
-// replace may change it.
-func (t *Tree) Find(key string) **Version {
-	nd := t.root
-	if nd == nil {
-		return nil
-	}
-	for nd.inner != nil {
-		nd = nd.inner.kids[nd.child(key)]
-	}
-	if i, is := nd.find(key); is {
-		return &nd.newest[i]
-	}
-	return nil
-}
-
 // Get returns the newest version of a key, nil if there is none.
 func (t *Tree) Get(key string) *Version {
 	nd := t.root
@@ -296,50 +290,112 @@ func (t *Tree) Count(from, to string) int {
 	return t.below(to) - t.below(from)
 }
 
-// Set puts a version in, in the place of one with the same key.
-func (t *Tree) Set(v *Version) {
+// Set puts a version in, in the place of one with the same key. Copies of the tree do not get it.
+func (t *Tree) Set(v *Version) { t.set(v.Name(), false, func(*Version) *Version { return v }) }
+
+// Append adds a version to a key. next gets the key's newest version, or nil, and returns one that follows it, at a revision above that
+// of all copies of the tree. If the key exists before and after, no node is copied, and those copies may get the version too.
+func (t *Tree) Append(key string, next func(last *Version) *Version) { t.set(key, true, next) }
+
+func (t *Tree) set(key string, follows bool, next func(last *Version) *Version) {
 	if t.root == nil {
 		t.root = &node{age: t.age}
 	}
-	t.root = t.own(t.root)
-	if right, _ := t.put(t.root, v, true); right != nil {
-		root := &node{age: t.age, n: 2, live: t.root.live + right.live, inner: &inner{}}
-		root.inner.keys[0], root.inner.kids[0] = t.root.key(0), t.root
-		root.inner.keys[1], root.inner.kids[1] = right.key(0), right
-		root.index()
-		t.root = root
+	switch e := t.put(t.root, key, follows, true, next); {
+	case e.right != nil:
+		t.root = &node{age: t.age, inner: &inner{}}
+		t.root.insert(0, e.node.key(0), nil, e.node)
+		t.root.insert(1, e.right.key(0), nil, e.right)
+	case e.node != nil:
+		t.root = e.node
 	}
 }
 
-// put is set below a node that may be changed. If that had to be divided, the part on the right is returned, and by how
-// many the existing keys became more. rightmost says that no other node of its level is on its right.
-func (t *Tree) put(nd *node, v *Version, rightmost bool) (right *node, change int) {
-	key := v.Name()
-	if nd.inner != nil {
-		i := nd.child(key)
-		if i == 0 && key < nd.inner.keys[0] {
-			nd.inner.keys[0] = key
-			nd.index()
-		}
-		kid := t.own(nd.inner.kids[i])
-		nd.inner.kids[i] = kid
-		divided, change := t.put(kid, v, rightmost && i == nd.n-1)
-		nd.live += change
-		if divided == nil {
-			return nil, change
-		}
-		nd.live -= divided.live // which comes back with it
-		return t.add(nd, i+1, divided.key(0), nil, divided, rightmost), change
+// edit is what a put has done to a node.
+type edit struct {
+	node  *node // takes its place, and is the tree's own; nil if the parent need not change
+	right *node // the second part, if it had to be divided
+	live  int   // by how many the existing keys became more
+}
+
+// put is set below a node. It copies shared nodes on its way back, when it knows that they change. rightmost says that no other node of
+// the level is on the right.
+func (t *Tree) put(nd *node, key string, follows, rightmost bool, next func(last *Version) *Version) edit {
+	if nd.inner == nil {
+		return t.putInLeaf(nd, key, follows, rightmost, next)
 	}
 	i, is := nd.find(key)
-	if is {
-		change = weight(v, nil) - weight(nd.newest[i], nil)
-		nd.newest[i] = v
-		nd.live += change
-		return nil, change
+	lowest := i == 0 && !is
+	if !is && i > 0 {
+		i--
 	}
-	t.n++
-	return t.add(nd, i, key, v, nil, rightmost), weight(v, nil)
+	e := t.put(nd.inner.kids[i], key, follows, rightmost && i == nd.n-1, next)
+	if e.node == nil {
+		return e
+	}
+
+	nd = t.own(nd)
+	nd.inner.kids[i] = e.node
+	nd.live += e.live
+	if lowest {
+		nd.inner.keys[0] = strings.Clone(key)
+		nd.index()
+	}
+	if e.right == nil {
+		t.spill(nd, i)
+		return edit{node: nd, live: e.live}
+	}
+	nd.live -= e.right.live // which comes back with it
+	return edit{node: nd, right: t.add(nd, i+1, e.right.key(0), nil, e.right, rightmost), live: e.live}
+}
+
+func (t *Tree) putInLeaf(nd *node, key string, follows, rightmost bool, next func(last *Version) *Version) edit {
+	i, is := nd.find(key)
+	if !is {
+		v := next(nil)
+		t.n++
+		nd = t.own(nd)
+		return edit{node: nd, right: t.add(nd, i, key, v, nil, rightmost), live: weight(v, nil)}
+	}
+
+	last := nd.newest[i]
+	v := next(last)
+	live := weight(v, nil) - weight(last, nil)
+	if follows && live == 0 {
+		// This is the only write to a shared node. Its readers find last again through v, and their counts stay true.
+		atomic.StorePointer((*unsafe.Pointer)(unsafe.Pointer(&nd.newest[i])), unsafe.Pointer(v))
+		return edit{}
+	}
+	nd = t.own(nd)
+	nd.newest[i] = v
+	nd.live += live
+	return edit{node: nd, live: live}
+}
+
+// spill moves the first keys of child i to the child before, if it is a full leaf and that one has room for many. Otherwise keys that
+// arrive in order, in the middle of the tree, would leave half of each leaf empty.
+func (t *Tree) spill(nd *node, i int) {
+	kids := &nd.inner.kids
+	if kids[i].inner != nil || kids[i].n < fan {
+		return
+	}
+	if i == 0 || kids[i-1].n > fan*2/3 {
+		return
+	}
+
+	left, right := t.own(kids[i-1]), t.own(kids[i])
+	moved := copy(left.newest[left.n:], right.newest[:]) // not all, since no leaf is empty
+	live := right.before(moved)
+	copy(right.newest[:], right.newest[moved:])
+	clear(right.newest[fan-moved:])
+	left.n, left.live = fan, left.live+live
+	right.n, right.live = fan-moved, right.live-live
+	left.index()
+	right.index()
+
+	kids[i-1], kids[i] = left, right
+	nd.inner.keys[i] = strings.Clone(right.key(0))
+	nd.index()
 }
 
 // add is insert that divides a full node: in the middle, or, since keys often come in order, behind the last one.
@@ -421,28 +477,4 @@ func (t *Tree) join(nd *node, i int) {
 	nd.inner.kids[i] = left
 	nd.live += right.live // which remove takes off
 	nd.remove(i + 1)
-}
-
-// Ascend calls visit for the newest versions from a key on, in order, until it returns false.
-func (t *Tree) Ascend(from string, visit func(*Version) bool) {
-	if t.root != nil {
-		t.root.ascend(from, visit)
-	}
-}
-
-func (nd *node) ascend(from string, visit func(*Version) bool) bool {
-	if nd.inner == nil {
-		for i, _ := nd.find(from); i < nd.n; i++ {
-			if !visit(nd.at(i)) {
-				return false
-			}
-		}
-		return true
-	}
-	for i := nd.child(from); i < nd.n; i++ {
-		if !nd.inner.kids[i].ascend(from, visit) {
-			return false
-		}
-	}
-	return true
 }

@@ -61,8 +61,8 @@ func (m treeModel) live() (n int) {
 	return n
 }
 
-func treeVersions(t *Tree, from string) (all treeModel) {
-	t.Ascend(from, func(v *Version) bool {
+func treeVersions(t *Tree, from, to string) (all treeModel) {
+	t.Ascend(from, to, func(v *Version) bool {
 		all = append(all, v)
 		return true
 	})
@@ -83,19 +83,17 @@ func versionsBelow(t *Tree, key string) (all treeModel) {
 func checkTree(t *testing.T, tr *Tree, revision int64, m treeModel, probes []string) {
 	t.Helper()
 	require.Equal(t, len(m), tr.n)
-	require.True(t, slices.Equal(m, treeVersions(tr, "").upTo(revision)))
+	require.True(t, slices.Equal(m, treeVersions(tr, "", "").upTo(revision)))
 	require.True(t, slices.Equal(m, versionsBelow(tr, "").upTo(revision)))
 	require.Equal(t, m.live(), tr.Count("", ""))
 	for p, key := range probes {
 		i, found := m.find(key)
 		if found {
 			require.Same(t, m[i], tr.Get(key).UpTo(revision), "%q", key)
-			require.Equal(t, tr.Get(key), *tr.Find(key), "%q", key)
 		} else {
 			require.Nil(t, tr.Get(key), "%q", key)
-			require.Nil(t, tr.Find(key), "%q", key)
 		}
-		require.True(t, slices.Equal(m[i:], treeVersions(tr, key).upTo(revision)), "from %q", key)
+		require.True(t, slices.Equal(m[i:], treeVersions(tr, key, "").upTo(revision)), "from %q", key)
 		if key != "" {
 			require.True(t, slices.Equal(m[:i], versionsBelow(tr, key).upTo(revision)), "below %q", key)
 		}
@@ -104,6 +102,7 @@ func checkTree(t *testing.T, tr *Tree, revision int64, m treeModel, probes []str
 		j, _ := m.find(end)
 		if end != "" {
 			require.Equal(t, m[i:max(i, j)].live(), tr.Count(key, end), "from %q to %q", key, end)
+			require.True(t, slices.Equal(m[i:max(i, j)], treeVersions(tr, key, end).upTo(revision)), "from %q to %q", key, end)
 		}
 	}
 }
@@ -127,17 +126,17 @@ func runTree(t *testing.T, ops []byte, keys []string) {
 			tr.Remove(key)
 			m = m.remove(key)
 		default:
-			v := &Version{KV: KV{Key: []byte(key), Version: int64(ops[i] >> 7), ModRevision: int64(i)}}
-			place := tr.Find(key)
-			_, found := m.find(key)
-			require.Equal(t, found, place != nil, "%q", key)
-			if found {
-				v.Follow(*place)
-			}
-			if found && op != 6 && weight(v, nil) == weight(*place, nil) {
-				Replace(place, v)
-			} else {
+			v := New(&KV{Key: []byte(key), Version: int64(ops[i] >> 7), ModRevision: int64(i)}, 0, nil)
+			if op == 6 {
+				v = v.Follow(tr.Get(key))
 				tr.Set(v)
+			} else {
+				tr.Append(key, func(last *Version) *Version {
+					_, found := m.find(key)
+					require.Equal(t, found, last != nil, "%q", key)
+					v = v.Follow(last)
+					return v
+				})
 			}
 			m = m.set(v)
 		}
@@ -192,9 +191,9 @@ func TestTreeInOrder(t *testing.T) {
 			if down {
 				i = n - i
 			}
-			tr.Set(&Version{KV: KV{Key: fmt.Appendf(nil, "/k/%08d", i), Version: int64(i % 3)}})
+			tr.Set(New(&KV{Key: fmt.Appendf(nil, "/k/%08d", i), Version: int64(i % 3)}, 0, nil))
 		}
-		all := treeVersions(&tr, "")
+		all := treeVersions(&tr, "", "")
 		require.Len(t, all, n)
 		if leaves, _ := countNodes(tr.root); !down {
 			require.Equal(t, (n+fan-1)/fan, leaves)
@@ -210,7 +209,27 @@ func TestTreeInOrder(t *testing.T) {
 			require.Equal(t, live-all[:i+1].live(), tr.Count("", ""))
 		}
 		require.Nil(t, tr.root)
-		require.Equal(t, all, treeVersions(&before, ""))
+		require.True(t, slices.Equal(all, treeVersions(&before, "", "")))
+	}
+}
+
+// TestTreeFillsLeaves puts keys in order before a key that exists, as most prefixes of a store get them.
+func TestTreeFillsLeaves(t *testing.T) {
+	var tr Tree
+	tr.Set(New(&KV{Key: []byte("/z"), Version: 1}, 0, nil))
+	const n = 5000
+	for i := range n {
+		tr.Set(New(&KV{Key: fmt.Appendf(nil, "/k/%08d", i), Version: int64(i % 3)}, 0, nil))
+	}
+
+	leaves, _ := countNodes(tr.root)
+	require.Less(t, leaves, n/fan*11/10)
+	all := treeVersions(&tr, "", "")
+	for i, v := range all {
+		require.Same(t, v, tr.Get(v.Name()))
+		if i%50 == 0 {
+			require.Equal(t, all[i:].live(), tr.Count(v.Name(), ""))
+		}
 	}
 }
 

@@ -12,44 +12,35 @@ type KV struct {
 	Lease                                int64
 }
 
-// VersionOverhead is the approximate size of a version in addition to its key and value.
+// VersionOverhead is what a version counts for in addition to its key and value. The state machine compares sizes with the bounds in
+// commands and mixes them into its hash, so this number must be the same in all releases, whatever the layout. It covers the largest
+// form, a link with a loose record, but not the allocator's rounding of keys and values.
 const VersionOverhead = 160
 
-// Version is one version of a key. A tombstone has Version 0 and only Key and ModRevision. It links to the earlier versions, so the newest
-// represents all of them. The fields that readers see are immutable.
-type Version struct {
-	KV
-	Sub   int32    // order among the changes of its revision
-	Depth int32    // the number of earlier versions
-	Prev  *Version // the previous version; nil if there is none, or it was compacted
-	jump  *Version // a version further back, so that a search is logarithmic in Depth
-	Moved *Version // its replacement during a compaction; used only by the state machine
-}
+// Revision returns the revision that wrote the version.
+func (v *Version) Revision() int64 { return v.revision }
 
-func (v *Version) Tombstone() bool { return v.Version == 0 }
+// Tombstone reports whether the version is a deletion. It then has only a key and a revision.
+func (v *Version) Tombstone() bool { return v.tombstone }
 
-func (v *Version) Name() string { return Text(v.Key) }
-
-// Follow links a version after another one, or makes it the first. The jump distances are those of Myers, "An applicative random-access
-// stack" (1983).
-func (v *Version) Follow(prev *Version) {
-	v.Prev, v.jump, v.Depth = prev, prev, 0
-	if prev == nil {
-		return
+// Prev returns the previous version, or nil if there is none or it was compacted.
+func (v *Version) Prev() *Version {
+	if v.depth == 0 {
+		return nil
 	}
-	v.Depth = prev.Depth + 1
-	if j := prev.jump; j != nil && j.jump != nil && prev.Depth-j.Depth == j.Depth-j.jump.Depth {
-		v.jump = j.jump
-	}
+	return v.link().prev
 }
 
 // UpTo returns the newest version at or before revision, starting from this one, or nil if there is none.
 func (v *Version) UpTo(revision int64) *Version {
-	for v != nil && v.ModRevision > revision {
-		if v.jump != nil && v.jump.ModRevision > revision {
-			v = v.jump
+	for v != nil && v.revision > revision {
+		if v.depth == 0 {
+			return nil
+		}
+		if l := v.link(); l.jump.revision > revision {
+			v = l.jump
 		} else {
-			v = v.Prev
+			v = l.prev
 		}
 	}
 	return v
@@ -66,44 +57,49 @@ func (v *Version) At(revision int64) *Version {
 // CountSince returns how many of this version and the earlier ones are of revision or later.
 func (v *Version) CountSince(revision int64) int {
 	if earlier := v.UpTo(revision - 1); earlier != nil {
-		return int(v.Depth - earlier.Depth)
+		return int(v.depth - earlier.depth)
 	}
-	return int(v.Depth) + 1
+	return int(v.depth) + 1
 }
 
 // Before returns the previous version, or nil if the key did not exist then or that version is no longer known.
 func (v *Version) Before() *Version {
-	if v.Prev == nil || v.Prev.Tombstone() {
-		return nil
+	if prev := v.Prev(); prev != nil && !prev.Tombstone() {
+		return prev
 	}
-	return v.Prev
+	return nil
 }
 
-// Since returns a version and those before it down to last, oldest first.
-func (v *Version) Since(last *Version) []*Version {
-	all := make([]*Version, v.Depth-last.Depth+1)
-	for i := len(all) - 1; i >= 0; i-- {
-		all[i] = v
-		v = v.Prev
+// AppendAfter appends the versions after last, up to this one, oldest first. With a nil last, it appends all of them.
+func (v *Version) AppendAfter(all []*Version, last *Version) []*Version {
+	start := len(all)
+	for ; v != last; v = v.Prev() {
+		all = append(all, v)
 	}
+	slices.Reverse(all[start:])
 	return all
 }
 
-// Oldest returns the oldest retained version.
-func (v *Version) Oldest() *Version {
-	for v.Prev != nil {
-		v = v.Prev
-	}
-	return v
-}
-
-// Chain links the versions of a key, given oldest first, and returns the newest.
-func Chain(versions []*Version) (newest *Version) {
-	for _, v := range versions {
-		v.Follow(newest)
-		newest = v
+// Without returns the newest of new versions that replace those after drop. The old ones stay as they are, for older copies of the tree.
+// Those from revision on remember their replacement, and the caller must call TakeMoved for each.
+func (v *Version) Without(drop *Version, revision int64) (newest *Version) {
+	for _, old := range v.AppendAfter(make([]*Version, 0, 8), drop) {
+		newest = old.Follow(newest)
+		if old.revision >= revision {
+			old.link().moved = newest // it follows drop, so it is a link
+		}
 	}
 	return newest
+}
+
+// TakeMoved returns the version's replacement by Without, and forgets it. If there is none, it returns the version itself.
+func (v *Version) TakeMoved() *Version {
+	if v.depth == 0 || v.link().moved == nil {
+		return v
+	}
+	moved := v.link().moved
+	v.link().moved = nil
+	return moved
 }
 
 // Sorted returns versions in the order of their creation. It sorts a contiguous copy of the sort keys, since the versions are scattered in
@@ -116,7 +112,7 @@ func Sorted(versions []*Version) []*Version {
 	}
 	places := make([]place, len(versions))
 	for i, v := range versions {
-		places[i] = place{v.ModRevision, v.Sub, int32(i)}
+		places[i] = place{v.revision, v.Sub(), int32(i)}
 	}
 	slices.SortFunc(places, func(a, b place) int {
 		if a.revision != b.revision {
@@ -131,5 +127,5 @@ func Sorted(versions []*Version) []*Version {
 	return all
 }
 
-// VersionSize returns the approximate memory size of a version.
-func VersionSize(v *Version) int64 { return int64(len(v.Key)+len(v.Value)) + VersionOverhead }
+// VersionSize returns what a version counts for in the size of a store.
+func VersionSize(v *Version) int64 { return int64(v.dataSize()) + VersionOverhead }

@@ -83,14 +83,13 @@ func (s *machineSnapshot) renew() {
 func (v *view) withoutTombstones() *view {
 	bare := *v
 	bare.items = mvcc.Tree{}
-	v.items.Ascend("", func(newest *mvcc.Version) bool {
+	v.items.Ascend("", "", func(newest *mvcc.Version) bool {
 		if newest = newest.At(v.revision); newest != nil {
-			kept := slices.DeleteFunc(newest.Since(newest.Oldest()), (*mvcc.Version).Tombstone)
-			for i := range kept {
-				copied := *kept[i]
-				kept[i] = &copied
+			var last *mvcc.Version
+			for _, kept := range slices.DeleteFunc(newest.AppendAfter(nil, nil), (*mvcc.Version).Tombstone) {
+				last = kept.Follow(last)
 			}
-			bare.items.Set(mvcc.Chain(kept))
+			bare.items.Set(last)
 		}
 		return true
 	})
