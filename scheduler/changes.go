@@ -21,6 +21,7 @@ func (s *Scheduler) mine(u *Unit) bool {
 
 // unitChanged handles a unit's new state: it is on a target, queued, or ignored.
 func (s *Scheduler) unitChanged(k *unitKind, old, obj kind.Instance) {
+	defer s.queue.epochs.end() // a waiting unit causes no event, but matters to its gang
 	if obj == nil {
 		s.ended.forget(k.key(old))
 		s.cache.noteData(k.key(old), nil)

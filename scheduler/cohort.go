@@ -125,6 +125,7 @@ func (q *queue) happened(ev Event) {
 func (q *queue) happenedLocked(ev Event) {
 	q.events[q.happens%maxMissed] = ev
 	q.happens++
+	q.epochs.end()
 	if ev.Kind == UnitGone {
 		q.left(ev.Unit.key)
 	}

@@ -36,6 +36,7 @@ func (q *queue) noteFailure(e *entry, v *Verdict) {
 	}
 	f.verdict, f.attempt, f.count, f.last = v, e.attempts, f.count+1, time.Now()
 	q.streaks[e] = f
+	q.epochs.end()
 }
 
 // repeatedFailure returns the verdict of a unit's last attempt if a plugin has failed that and the one before, or nil.

@@ -5,7 +5,7 @@ package scheduler
 type lane struct {
 	namespace string
 	ready     entryHeap
-	entries   int // in any state
+	entries   []*entry // in any state, in the order of the queue
 	rank      float64
 	ranked    uint64 // rank holds while this is one more than queue.happens
 }
@@ -20,11 +20,11 @@ func (q *queue) joinLane(e *entry) {
 		q.lanes[namespace] = &lane{namespace: namespace}
 	}
 	e.lane = q.lanes[namespace]
-	e.lane.entries++
+	e.lane.insert(e)
 }
 
 func (q *queue) leaveLane(e *entry) {
-	if e.lane.entries--; e.lane.entries == 0 {
+	if e.lane.remove(e); len(e.lane.entries) == 0 {
 		delete(q.lanes, e.lane.namespace)
 	}
 }

@@ -59,7 +59,7 @@ func (s *Scheduler) obstacle(u *Unit) *Verdict {
 	} else if d.held != nil {
 		return d.held
 	}
-	p := s.profile(u)
+	p, now := s.profile(u), s.queue.epochs.current()
 	snapshot := *s.cache.take()
 	snapshot.Nominated = nil
 	c := NewCycle(u, &snapshot)
@@ -67,14 +67,43 @@ func (s *Scheduler) obstacle(u *Unit) *Verdict {
 	if v := c.PreFilter(); v != nil {
 		return v
 	}
-	if v := fitsNoEmptyTarget(c, p.vetoes(c)); v != nil || u.gang == (gang{}) {
+	if v := s.sharedObstacle(c, now); v != nil || u.gang == (gang{}) {
 		return v
 	}
 	return s.gangObstacle(c)
 }
 
-// fitsNoEmptyTarget returns the objections to the cycle's unit, unless it fits a target that other units have left.
-func fitsNoEmptyTarget(c *Cycle, vetoes map[string]*Verdict) *Verdict {
+// profileShape identifies the units that the filters cannot tell apart.
+type profileShape struct {
+	profile *profile
+	shape   string
+}
+
+// sharedObstacle is fitsNoEmptyTarget, whose objections it computes once in an epoch for all units that could share a cohort.
+func (s *Scheduler) sharedObstacle(c *Cycle, now *epoch) *Verdict {
+	p := s.profile(c.Unit)
+	shapeAfter := func(rejectedBy []string) (profileShape, bool) {
+		shape, ok := s.appendShape(nil, &entry{}, c.Unit, rejectedBy)
+		return profileShape{profile: p, shape: string(shape)}, ok
+	}
+	key, shared := shapeAfter(nil)
+	if v, known := now.verdicts.Load(key); shared && known {
+		return v.(*Verdict)
+	}
+
+	v, rejectedBy := fitsNoEmptyTarget(c, p.vetoes(c))
+	if v == nil {
+		return nil
+	}
+	// The shape changes if a plugin has objected that looks at more of a unit, such as its peers.
+	if after, ok := shapeAfter(rejectedBy); ok && after == key {
+		now.verdicts.Store(key, v)
+	}
+	return v
+}
+
+// fitsNoEmptyTarget returns the objections to the cycle's unit and their plugins, unless it fits a target that other units have left.
+func fitsNoEmptyTarget(c *Cycle, vetoes map[string]*Verdict) (_ *Verdict, rejectedBy []string) {
 	reasons, plugins := map[string]bool{}, map[string]bool{}
 	for _, t := range c.Snapshot.Targets {
 		v := vetoes[t.Name]
@@ -82,19 +111,19 @@ func fitsNoEmptyTarget(c *Cycle, vetoes map[string]*Verdict) *Verdict {
 			v = c.Fits(withoutUnits(t))
 		}
 		if v == nil {
-			return nil
+			return nil, nil
 		}
 		reasons[v.Why()], plugins[v.Plugin] = true, true
 	}
 	if len(reasons) == 0 {
-		return RejectForGood("no nodes are available: there are none")
+		return RejectForGood("no nodes are available: there are none"), nil
 	}
 	sorted := slices.Sorted(maps.Keys(reasons))
 	v := RejectForGood("no nodes are available, even when idle: %s", strings.Join(sorted[:min(len(sorted), maxObstacles)], "; "))
-	if len(plugins) == 1 {
-		v.Plugin = slices.Collect(maps.Keys(plugins))[0]
+	if rejectedBy = slices.Collect(maps.Keys(plugins)); len(rejectedBy) == 1 {
+		v.Plugin = rejectedBy[0]
 	}
-	return v
+	return v, rejectedBy
 }
 
 // gangObstacle reports a gang that lacks members, or needs more members like the cycle's unit than its quota or all targets can hold.

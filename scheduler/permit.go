@@ -27,7 +27,7 @@ func (s *Scheduler) permit(ctx context.Context, e *entry, c *Cycle, t *Target) (
 	if len(s.profile(c.Unit).permits) == 0 {
 		return nil
 	}
-	w := s.permits.add(c.Unit, t.Name)
+	w := s.permits.add(c.Unit, t.Name, &s.queue.epochs)
 	c.permit = w
 	defer func() {
 		w.reject(result) // if it has not ended yet, a later approval must not appear to count

@@ -16,9 +16,10 @@ type permits struct {
 	waiting map[unitKey]*waiting
 }
 
-func (p *permits) add(u *Unit, target string) *waiting {
+func (p *permits) add(u *Unit, target string, epochs *epochs) *waiting {
 	w := &waiting{
 		unit: u, target: target, pending: map[string]pendingPermit{}, done: make(chan struct{}), targetChanged: make(chan struct{}, 1),
+		epochs: epochs,
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,6 +85,7 @@ type waiting struct {
 	target        string
 	done          chan struct{} // closed when it has ended
 	targetChanged chan struct{}
+	epochs        *epochs // each change of obstacle's result ends one
 
 	mu      sync.Mutex
 	pending map[string]pendingPermit // the plugins that were called and have not answered
@@ -109,6 +111,7 @@ func (w *waiting) await(plugin, reason string, deadline time.Time) {
 	defer w.mu.Unlock()
 	if _, pending := w.pending[plugin]; pending {
 		w.pending[plugin] = pendingPermit{reason: reason, deadline: deadline}
+		w.epochs.end()
 	}
 }
 
@@ -134,6 +137,7 @@ func (w *waiting) answer(plugin string, v *Verdict) bool {
 		return false
 	}
 	delete(w.pending, plugin)
+	w.epochs.end()
 	if v != nil || (w.asked && len(w.pending) == 0) {
 		w.endLocked(v)
 	}
@@ -156,6 +160,7 @@ func (w *waiting) endLocked(v *Verdict) bool {
 	}
 	w.verdict = v
 	close(w.done)
+	w.epochs.end()
 	return true
 }
 

@@ -32,8 +32,10 @@ type queue struct {
 	reports   int                       // how many more units may get a new reason in this pass
 	awaited   map[unitKey]*entry        // those for whom a placed unit leaves, by that one
 	streaks   map[*entry]failureStreak  // the latest of each entry that has had one
+	taken     map[*entry]struct{}       // those that are being decided, and some that were; see position
 	events    [maxMissed]Event          // the last ones
 	happens   uint64                    // how many there have been
+	epochs    epochs                    // each event ends one; it needs no lock
 	wake      chan struct{}             // a token: there may be something ready
 	initial   time.Duration
 	longest   time.Duration
@@ -105,7 +107,7 @@ func newQueue(initial, longest time.Duration, requeues func([]string, *Unit, Eve
 		entries: make(map[unitKey]*entry), gangs: make(map[gang]map[*entry]struct{}), cohorts: make(map[cohortKey]*cohort),
 		gangUntil: make(map[gang]time.Time), lanes: make(map[string]*lane), quotas: make(map[string]*reservedQuota),
 		awaited: make(map[unitKey]*entry), wake: make(chan struct{}, 1), initial: initial, longest: longest, requeues: requeues,
-		streaks: make(map[*entry]failureStreak),
+		streaks: make(map[*entry]failureStreak), taken: make(map[*entry]struct{}),
 	}
 }
 
@@ -155,14 +157,18 @@ func (q *queue) drop(e *entry) {
 	q.leaveLane(e)
 	delete(q.entries, e.unit.key)
 	delete(q.streaks, e)
+	delete(q.taken, e)
 	q.awaitNobody(e)
 	q.releaseQuotaLocked(e.unit)
 }
 
 // push makes an entry that is in no heap ready or woken.
 func (q *queue) push(e *entry, to *entryHeap) {
-	e.state, e.woken, e.priority = ready, to == &q.woken, e.unit.Priority()
-	e.urgent = e.unit.Urgent
+	e.state, e.woken = ready, to == &q.woken
+	if e.priority != e.unit.Priority() || e.urgent != e.unit.Urgent {
+		e.lane.remove(e)
+		e.lane.insert(e)
+	}
 	heap.Push(to, e)
 	q.signal()
 }
@@ -213,6 +219,7 @@ func (q *queue) begin(e *entry) {
 	e.began = time.Now()
 	e.beganEarly = e.began.Before(e.preemptAfter)
 	e.attempts++
+	q.taken[e] = struct{}{}
 }
 
 // outranked begins a new pass, and reports whether a unit that comes before e is due for an attempt.
@@ -250,24 +257,6 @@ func (q *queue) knows(key unitKey) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.entries[key] != nil
-}
-
-// position returns a unit's place among those that wait for a target, from 1, or 0 if it is not in the queue.
-func (q *queue) position(key unitKey) int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	e := q.entries[key]
-	if e == nil {
-		return 0
-	}
-	q.rerank(e.lane)
-	n := 1
-	for _, other := range q.entries {
-		if q.rerank(other.lane); other.state != deciding && other.before(e) {
-			n++
-		}
-	}
-	return n
 }
 
 // holds says whether an entry's unit still waits.

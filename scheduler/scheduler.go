@@ -262,6 +262,7 @@ func (s *Scheduler) loop(ctx context.Context) {
 			return
 		}
 		s.schedule(ctx, e, u)
+		s.queue.epochs.end() // a streak of failures may have ended, or a plugin has changed without an event
 	}
 }
 

@@ -33,17 +33,22 @@ const (
 )
 
 // obstacleReporter records in the status of waiting units why they cannot be placed. A unit that only waits for its turn costs no write.
-// The controller has one worker, which owns checks, reports and minute.
+// A unit whose status is current rests: its checks are skipped until the unit or the scheduler's state changes.
 type obstacleReporter struct {
 	*declared
-	client    client.Client
-	units     *controller.Informer[kind.Instance]
-	scheduler *scheduler.Scheduler
-	placed    *ttlcache.Cache[struct{}] // the needs of units that were bound in the last minute
+	client     client.Client
+	units      *controller.Informer[kind.Instance]
+	scheduler  *scheduler.Scheduler
+	placed     *ttlcache.Cache[struct{}] // the needs of units that were bound in the last minute
+	controller *controller.Controller
+	began      time.Time
 
-	checks  map[controller.Key]obstacleCheck
-	reports map[string]int // by namespace, since minute
-	minute  time.Time
+	// The controller's only worker owns these.
+	checks   map[controller.Key]*obstacleCheck
+	resting  []controller.Key // may also have units that have been woken or deleted
+	watching bool             // see watchScheduler
+	reports  map[string]int   // by namespace, in minute
+	minute   time.Duration    // since began
 }
 
 // obstacleCheck is the next check of a unit.
@@ -51,6 +56,7 @@ type obstacleCheck struct {
 	generation int64
 	delay      time.Duration
 	due        time.Time
+	resting    bool
 }
 
 // reportObstacles adds the controllers that tell waiting units why the pool's scheduler cannot place them.
@@ -60,10 +66,12 @@ func (p *pool) reportObstacles(m *controller.Manager, s *scheduler.Scheduler) er
 		d := u.declared
 		r := &obstacleReporter{
 			declared: d, client: m.Client(), units: controller.InformerFor(m, kind.Untyped(d.Units)), scheduler: s,
-			placed: ttlcache.New[struct{}](maxRecentNeeds), checks: map[controller.Key]obstacleCheck{},
+			placed: ttlcache.New[struct{}](maxRecentNeeds), began: time.Now(),
+			checks: map[controller.Key]*obstacleCheck{}, reports: map[string]int{},
 		}
 		r.units.OnChange(r.noteBinding)
-		_, err := controller.New(m, "unitqueue-"+d.Units.String(), r, controller.Config{Workers: 1},
+		var err error
+		r.controller, err = controller.New(m, "unitqueue-"+d.Units.String(), r, controller.Config{Workers: 1},
 			controller.From(r.units, r.keyIfQueued))
 		errs = append(errs, err)
 	}
@@ -94,45 +102,88 @@ func queued(s *agent.UnitStatus) bool { return unitstatus.Is(s, unitstate.InQueu
 
 // Reconcile implements controller.Reconciler.
 func (r *obstacleReporter) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
+	if key == (controller.Key{}) {
+		r.wakeResting()
+		return controller.Result{}, nil
+	}
 	unit, exists := r.units.Get(key.Namespace, key.Name)
 	if !exists || !queued(r.status(unit)) {
 		delete(r.checks, key)
 		return controller.Result{}, nil
 	}
-	check, known := r.checks[key]
-	switch left := time.Until(check.due); {
-	case !known || check.generation != unit.GetGeneration(): // a write now could conflict with the binding
-		check.delay = minCheckDelay
-	case left > 0:
-		return controller.Result{RequeueAfter: left}, nil
-	default:
-		if err := r.report(ctx, unit); client.IgnoreNotFound(err) != nil {
+
+	check := r.checks[key]
+	switch {
+	case check == nil || check.generation != unit.GetGeneration(): // a write now could conflict with the binding
+		check = &obstacleCheck{generation: unit.GetGeneration(), delay: minCheckDelay, due: time.Now().Add(minCheckDelay)}
+		r.checks[key] = check
+	case check.resting: // likewise, since the change may let it be placed
+		check.resting = false
+		r.advance(check)
+	case time.Until(check.due) <= 0:
+		r.watchScheduler()
+		current, err := r.report(ctx, unit)
+		if client.IgnoreNotFound(err) != nil {
 			return controller.Result{}, err
 		}
-		check.delay = min(2*check.delay, maxCheckDelay)
+		if current {
+			check.resting, r.resting = true, append(r.resting, key)
+			return controller.Result{}, nil
+		}
+		r.advance(check)
 	}
-	r.checks[key] = obstacleCheck{generation: unit.GetGeneration(), delay: check.delay, due: time.Now().Add(check.delay)}
-	return controller.Result{RequeueAfter: check.delay}, nil
+	return controller.Result{RequeueAfter: max(time.Until(check.due), time.Nanosecond)}, nil
 }
 
-func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error {
+// watchScheduler has the empty key reconciled after the scheduler's next change.
+func (r *obstacleReporter) watchScheduler() {
+	if !r.watching {
+		r.watching = true
+		r.scheduler.AfterChange(func() { r.controller.Enqueue(controller.Key{}) })
+	}
+}
+
+func (r *obstacleReporter) wakeResting() {
+	for _, key := range r.resting {
+		r.controller.Enqueue(key)
+	}
+	r.resting, r.watching = nil, false
+}
+
+// advance moves a check to its first time in the future. All units that have reached maxCheckDelay are checked at the same times, so that
+// the scheduler can share its verdicts among them.
+func (r *obstacleReporter) advance(check *obstacleCheck) {
+	for check.delay < maxCheckDelay && time.Until(check.due) <= 0 {
+		check.delay = min(2*check.delay, maxCheckDelay)
+		check.due = check.due.Add(check.delay)
+	}
+	if check.delay == maxCheckDelay {
+		check.due = r.began.Add(time.Since(r.began).Truncate(maxCheckDelay) + maxCheckDelay)
+	}
+}
+
+// report writes a unit's obstacle, unless that has to wait. It returns whether the status is current until something changes.
+func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) (current bool, _ error) {
 	if err := r.scheduler.Ready(ctx); err != nil {
-		return err
+		return false, err
 	}
 	obstacle := unitstatus.DataObstacle(r.status(unit))
 	if v := r.scheduler.Obstacle(unit); v != nil && obstacle == "" {
 		if r.queueMoves(unit, v) {
-			return nil
+			return false, nil
 		}
 		obstacle = v.Why()
 	}
+
 	s, event := r.status(unit), unitstatus.Obstruct{Why: obstacle}
 	next, err := unitstatus.Apply(*s, time.Now(), event)
-	nothingToSend := err != nil || next == *s
-	if nothingToSend || (obstacle != "" && !r.mayReport(unit.GetNamespace())) {
-		return err
+	switch {
+	case err != nil || next == *s:
+		return true, err
+	case obstacle != "" && !r.mayReport(unit.GetNamespace()):
+		return false, nil
 	}
-	return r.view.Send(ctx, r.client, unit, event)
+	return true, r.view.Send(ctx, r.client, unit, event)
 }
 
 // queueMoves reports whether units like this one are being placed despite an obstacle, as on agents that come and go with each job.
@@ -143,8 +194,8 @@ func (r *obstacleReporter) queueMoves(unit kind.Instance, v *scheduler.Verdict) 
 }
 
 func (r *obstacleReporter) mayReport(namespace string) bool {
-	if time.Since(r.minute) >= time.Minute {
-		r.minute, r.reports = time.Now(), map[string]int{}
+	if minute := time.Since(r.began).Truncate(time.Minute); minute != r.minute {
+		r.minute, r.reports = minute, map[string]int{}
 	}
 	r.reports[namespace]++
 	return r.reports[namespace] <= reportsPerMinute
