@@ -165,6 +165,12 @@ func (c *cache) byIndex(name, value string) (_ []kind.Instance, indexed bool) {
 	return out, true
 }
 
+func (c *cache) indexIsEmpty(name string) bool {
+	c.read()
+	defer c.mu.RUnlock()
+	return c.indices[name].entries.Len() == 0
+}
+
 func (c *cache) revisionNow() int64 {
 	c.read()
 	defer c.mu.RUnlock()
@@ -200,15 +206,20 @@ type indexEntry struct {
 func (c *cache) edit(key Key, old, obj kind.Instance) edit {
 	e := edit{key: key, obj: obj}
 	for _, ix := range c.indices { // fixed since Run began
+		var before, after []string
 		if old != nil {
-			for _, v := range ix.values(old) {
+			before = ix.values(old)
+		}
+		if obj != nil {
+			after = ix.values(obj)
+		}
+		if !slices.Equal(before, after) { // otherwise the new entries replace the old ones
+			for _, v := range before {
 				e.del = append(e.del, indexEntry{ix, entry{value: v, key: key}})
 			}
 		}
-		if obj != nil {
-			for _, v := range ix.values(obj) {
-				e.put = append(e.put, indexEntry{ix, entry{v, key, obj}})
-			}
+		for _, v := range after {
+			e.put = append(e.put, indexEntry{ix, entry{v, key, obj}})
 		}
 	}
 	return e

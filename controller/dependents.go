@@ -9,10 +9,26 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// dependents holds the objects of a manager's informers by the UIDs of their owners. It is built for each explanation: those are
-// rare, and an index on every informer would slow down each write.
+// dependentsIndex is an index that every informer has. Unlike ownerIndex, it has all owners, and no entry for an object without any.
+const dependentsIndex = "controller/dependents"
+
+func ownerUIDs(obj kind.Instance) (uids []string) {
+	for _, ref := range obj.GetOwnerReferences() {
+		uids = append(uids, string(ref.UID))
+	}
+	return uids
+}
+
+// Dependents returns the objects that have an owner reference to a UID, ordered by namespace and name. [Owned] finds only those that the
+// owner controls. The slice is the caller's.
+func (i *Informer[T]) Dependents(owner types.UID) []T {
+	return i.ByIndex(dependentsIndex, string(owner))
+}
+
+// dependents is one walk over the dependents of an object, in a manager's informers.
 type dependents struct {
-	byOwner     map[types.UID][]dependent
+	informers   []*informer
+	namespace   string // empty means all
 	controllers []*Controller
 	visited     map[types.UID]bool // several informers can have one object, and owner references can form a cycle
 }
@@ -22,33 +38,32 @@ type dependent struct {
 	obj  kind.Instance
 }
 
-// findDependents collects the objects of a namespace, or all objects if it is empty.
 func findDependents(informers []*informer, controllers []*Controller, namespace string) dependents {
-	d := dependents{byOwner: map[types.UID][]dependent{}, controllers: controllers, visited: map[types.UID]bool{}}
-	for _, i := range informers {
-		var objects []kind.Instance
-		if namespace == "" {
-			objects = i.cache.list()
-		} else {
-			objects = i.cache.inNamespace(namespace)
-		}
+	// The walk asks each informer about each dependent, and most have no owned objects.
+	informers = slices.DeleteFunc(informers, func(i *informer) bool { return i.cache.indexIsEmpty(dependentsIndex) })
+	return dependents{informers: informers, namespace: namespace, controllers: controllers, visited: map[types.UID]bool{}}
+}
+
+// of returns the direct dependents of an object, ordered by kind and key.
+func (d dependents) of(owner types.UID) (owned []dependent) {
+	for _, i := range d.informers {
+		objects, _ := i.cache.byIndex(dependentsIndex, string(owner))
 		for _, obj := range objects {
-			for _, ref := range obj.GetOwnerReferences() {
-				d.byOwner[ref.UID] = append(d.byOwner[ref.UID], dependent{i.kind, obj})
+			if d.namespace == "" || obj.GetNamespace() == d.namespace {
+				owned = append(owned, dependent{kind: i.kind, obj: obj})
 			}
 		}
 	}
-	return d
+	slices.SortStableFunc(owned, func(a, b dependent) int {
+		return cmp.Or(cmp.Compare(a.kind.Name, b.kind.Name), compareKeys(KeyOf(a.obj), KeyOf(b.obj)))
+	})
+	return owned
 }
 
 // explain returns the attempts that wait or have failed, for the direct and indirect dependents of an object. Its kind may be nil.
 func (d dependents) explain(k *kind.Kind, owner types.UID) (all Explanation) {
 	d.visited[owner] = true
-	owned := d.byOwner[owner]
-	slices.SortStableFunc(owned, func(a, b dependent) int {
-		return cmp.Or(cmp.Compare(a.kind.Name, b.kind.Name), compareKeys(KeyOf(a.obj), KeyOf(b.obj)))
-	})
-	for _, o := range owned {
+	for _, o := range d.of(owner) {
 		if d.visited[o.obj.GetUID()] {
 			continue
 		}

@@ -76,6 +76,33 @@ waits ns/owned at NOW, as ConfigMap ns/owned added: it is not ready`, "NOW", beg
 	})
 }
 
+func TestExplainReadsOnlyTheDependentsOfItsObject(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFake()
+		m := newTestManager(t, c)
+		all := InformerFor(m, kind.ConfigMap)
+		runs(t, m)
+		<-m.Leading()
+		addFamily := func(name string) (owner *corev1.ConfigMap) {
+			owner = create(t, c, configMap("ns", name, "1"))
+			owned := configMap("ns", name+"-owned", "1")
+			SetOwner(owner, owned, kind.ConfigMap.Kind())
+			owned.OwnerReferences[0].Controller = nil
+			create(t, c, owned)
+			synctest.Wait()
+			return owner
+		}
+		owner := addFamily("a")
+		alone := testing.AllocsPerRun(10, func() { m.Explain(owner) })
+
+		for i := range 100 {
+			addFamily(fmt.Sprint("other-", i))
+		}
+		require.Less(t, testing.AllocsPerRun(10, func() { m.Explain(owner) }), alone+10)
+		require.Len(t, all.Dependents(owner.UID), 1)
+	})
+}
+
 // A lasting failure is reported at most once a minute, whatever its text, and not at all if the reconciler has reported it itself.
 func TestEventsOfLastingFailures(t *testing.T) {
 	for name, want := range map[string]struct {

@@ -77,6 +77,7 @@ func newInformer(c client.Client, k *kind.Kind, cfg InformerConfig, accepts func
 		synced: make(chan struct{}), switched: make(chan struct{}),
 	}
 	i.cache = newCache(i.check)
+	i.cache.addIndex(dependentsIndex, ownerUIDs)
 	return i
 }
 

@@ -18,9 +18,6 @@ func (c *collector) follow(m *controller.Manager, k *kind.Kind) (*watched, error
 	w := &watched{collector: c, kind: k}
 	return w, m.Optionally(func() (err error) {
 		w.objects = controller.InformerFor(m, kind.Untyped(k))
-		if err := w.objects.AddIndex(byOwner, ownerUIDs); err != nil {
-			return fmt.Errorf("garbage: %s: %w", k, err)
-		}
 		w.controller, err = controller.New(m, "garbage-"+k.String(), w, controller.Config{Workers: c.workers, MaxDelay: time.Minute})
 		return err
 	})

@@ -29,10 +29,7 @@ type Config struct {
 	Workers int // how many objects of one kind are looked at side by side; 0 means 4
 }
 
-const (
-	byOwner    = "garbage.owner" // index of objects by their owners' uids
-	absentSize = 4096            // how many absent owners are remembered
-)
+const absentSize = 4096 // how many absent owners are remembered
 
 // collector is what the controllers of all kinds share.
 type collector struct {
@@ -123,14 +120,6 @@ func New(m *controller.Manager, cfg Config) error {
 	return m.Optionally(func() error { m.Add(more); return nil })
 }
 
-func ownerUIDs(obj kind.Instance) []string {
-	var out []string
-	for _, ref := range obj.GetOwnerReferences() {
-		out = append(out, string(ref.UID))
-	}
-	return out
-}
-
 // changed enqueues what a change of an object concerns: itself, its dependents when it goes, its owners when it stops
 // to hold them.
 func (w *watched) changed(old, now kind.Instance) {
@@ -162,7 +151,7 @@ type dependent struct {
 func (c *collector) dependents(owner types.UID) []dependent {
 	var out []dependent
 	for _, w := range c.graph.Load().kinds {
-		for _, obj := range w.objects.ByIndex(byOwner, string(owner)) {
+		for _, obj := range w.objects.Dependents(owner) {
 			out = append(out, dependent{w, obj})
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -41,7 +42,7 @@ func (c *collector) search(ctx context.Context, owner types.UID, namespace, reso
 	}
 	for _, w := range c.graph.Load().kinds {
 		current := w.reaches(patience, revision)
-		objects := w.objects.ByIndex(byOwner, string(owner))
+		objects := w.objects.Dependents(owner)
 		if !current && (w.kind.Namespaced || namespace == "") {
 			found.stalled = append(found.stalled, w)
 			listed, err := w.list(ctx, owner, namespace)
@@ -69,7 +70,9 @@ func (w *watched) list(ctx context.Context, owner types.UID, namespace string) (
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(page.Items), func(obj kind.Instance) bool { return !slices.Contains(ownerUIDs(obj), string(owner)) }), nil
+	return slices.DeleteFunc(slices.Clone(page.Items), func(obj kind.Instance) bool {
+		return !slices.ContainsFunc(obj.GetOwnerReferences(), func(ref metav1.OwnerReference) bool { return ref.UID == owner })
+	}), nil
 }
 
 // unlistable reports whether a list has failed because of its kind, and not because the server is busy or unreachable, which is worth a
