@@ -2,13 +2,17 @@ package apiserver_test
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver"
+	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
@@ -18,6 +22,34 @@ type choreStatus struct {
 }
 
 type chore = kind.Object[struct{}, choreStatus]
+
+func TestEventsAreIndexedByTheirObject(t *testing.T) {
+	var reads atomic.Int32
+	kinds := builtin.Kinds()
+	at := slices.IndexFunc(kinds, kind.Event.Kind().Is)
+	fields := maps.Clone(kinds[at].Fields)
+	fields["involvedObject.kind"] = func(kind.Instance) string {
+		reads.Add(1)
+		return "Job"
+	}
+	counted := kinds[at].With(kind.Strategy{Fields: fields})
+	_, c := start(t, func(cfg *apiserver.Config) {
+		cfg.Kinds[slices.IndexFunc(cfg.Kinds, counted.Is)] = counted
+	})
+
+	events := client.For(c, kind.Event)
+	for i := range 10 {
+		about := corev1.ObjectReference{Kind: "Job", Namespace: "default", Name: fmt.Sprint("job-", i)}
+		_, err := events.Create(t.Context(), &corev1.Event{Namespace: "default", Name: about.Name, InvolvedObject: about})
+		require.NoError(t, err)
+	}
+	page, err := events.List(t.Context(), func(r *client.Request) {
+		r.List.FieldSelector = "involvedObject.kind=Job,involvedObject.name=job-3"
+	})
+	require.NoError(t, err)
+	require.Len(t, page.Items, 1)
+	require.EqualValues(t, 1, reads.Load())
+}
 
 func TestIndexedField(t *testing.T) {
 	for _, version := range []string{"v1", "v2"} {

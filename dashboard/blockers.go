@@ -21,11 +21,14 @@ type blockers struct {
 }
 
 // blockers returns the remaining contents of a namespace that is being deleted, or else an object's unhealthy dependents.
-func (v *viewer) blockers(ctx context.Context, p *page, o *objectPage) (b blockers) {
+// Pods and units run by themselves and wait for no dependent, so their pages do not list the namespace in search of any.
+func (v *viewer) blockers(ctx context.Context, p *page, o *objectPage, status *wireStatus) (b blockers) {
+	isUnit := p.Resource.has("log") && status.isUnit() && status.Array == nil
+	runsItself := isUnit || p.Resource.Name() == "pods"
 	switch deleting := o.object.GetDeletionTimestamp() != nil; {
 	case p.Resource.Name() == "namespaces" && deleting:
 		b.Title, b.Objects = "Waiting for these objects to be deleted", v.contents(ctx, p, o.Name)
-	case o.Health.unhealthy() && p.Resource.Namespaced && p.Resource.Name() != "pods":
+	case o.Health.unhealthy() && p.Resource.Namespaced && !runsItself:
 		b.Title, b.Objects = "Unhealthy dependents", v.unhealthyDependents(ctx, p, o)
 	}
 	b.Omitted = max(0, len(b.Objects)-maxBlockers)

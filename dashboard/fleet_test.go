@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,6 +106,22 @@ func grantTasks(t *testing.T, cp *controlplane.ControlPlane, namespace, verbs st
  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: bob}, subjects: [{kind: User, name: bob}]}`, namespace, verbs))
 	require.NoError(t, err)
 	synctest.Wait()
+}
+
+func TestPageOfAUnitListsNoOtherUnits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet, _ := startFleet(t)
+		var lists atomic.Int32
+		api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/tasks") {
+				lists.Add(1)
+			}
+			fleet.ControlPlane().ServeHTTP(w, r)
+		})
+		ann := logIn(t, dashboard.New(api), "admin-token")
+		require.Contains(t, ann.text("?kind=tasks.example.com&object=default/three"), "Waiting")
+		require.Zero(t, lists.Load())
+	})
 }
 
 func TestOverviewOfAgents(t *testing.T) {

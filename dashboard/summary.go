@@ -127,7 +127,7 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 		s.Warnings, s.MoreWarnings.Count = first(events, summaryWarnings)
 		s.MoreWarnings.Link = p.With("tab", "Events")
 	}
-	s.Why, s.Blockers = v.why(ctx, p, o), v.blockers(ctx, p, o)
+	s.Why, s.Blockers = v.why(ctx, p, o), v.blockers(ctx, p, o, &generic.Status)
 	if o.Health.unhealthy() && s.Deleted.IsZero() {
 		s.Note = o.Health.Message
 	}

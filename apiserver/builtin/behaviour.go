@@ -35,6 +35,7 @@ type behaviour[T kind.Instance] struct {
 	gracePeriod     func(obj T, requested *int64) int64
 	columns         []kind.Column
 	fields          map[string]func(T) string
+	indexedField    string
 	claims          func(obj T) []string
 	subresources    []string
 	verbs           []string // nil means all of them
@@ -65,6 +66,7 @@ func (b behaviour[T]) of(t kind.Type[T]) *kind.Kind {
 			s.Fields[name] = func(obj kind.Instance) string { return get(obj.(T)) }
 		}
 	}
+	s.IndexedField = b.indexedField
 	s.Deprecation = deprecation(t.Kind())
 	return t.With(s).Kind()
 }

@@ -31,6 +31,7 @@ func events() behaviour[*corev1.Event] {
 			"source":                         eventSource,
 			"type":                           func(e *corev1.Event) string { return e.Type },
 		},
+		indexedField: "involvedObject.name", // for kubectl describe and the dashboard
 		columns: []kind.Column{
 			column("Last Seen", "Time since it happened last", func(e *corev1.Event, now time.Time) any { return eventLastSeen(e, now) }),
 			column("Type", "Normal or Warning", func(e *corev1.Event, _ time.Time) any { return e.Type }),
