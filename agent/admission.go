@@ -46,7 +46,7 @@ func (a admission) awaitPredecessors(*start) error {
 
 func (a admission) awaitSuperseded() {
 	for _, s := range a.supervisors {
-		for _, other := range *s.workers.Load() {
+		for other := range s.departing {
 			if other.binding == a.binding || other.finished.isSet() || !other.superseded() {
 				continue
 			}

@@ -36,6 +36,7 @@ type binding struct {
 
 	listed        <-chan struct{} // closed once the informer has listed the units; until then, the unit may be a saved copy
 	unknownFields *atomic.Bool    // see supervisor
+	departures    *syncmap.Map    // likewise
 
 	wanted    context.Context // canceled when the unit must stop, with an interruption as the cause
 	stop      context.CancelCauseFunc
@@ -64,6 +65,7 @@ func (s *supervisor) newBinding(ctx context.Context, unit kind.Instance) *bindin
 	b := &binding{
 		unitKind: s.unitKind, link: &s.agent.link, key: controller.KeyOf(unit), id: s.bindingOf(unit), policy: s.status(unit).Policy,
 		unbound: newLatch(), overdue: newLatch(), finished: newLatch(), listed: s.units.Synced(), unknownFields: &s.unknownFields,
+		departures: &s.departures,
 	}
 	b.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, b.key))
 	b.dir = stateDir{s.root, s.agent.disk, b.log}.sub(b.id)

@@ -43,6 +43,7 @@ func (b *binding) holdRun() *hold {
 		if h := b.held.Load(); h != nil {
 			return h
 		}
+		b.markDeparting()
 		b.held.CompareAndSwap(nil, &hold{a, newLatch(), time.Now()})
 		rungroup.Notify(b.link.runsChanged)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -61,11 +60,15 @@ func (g *restoreGate) await(prepares bool) error {
 
 // hasRival reports whether a run is held, or has just been adopted in the place of this binding.
 func (g *restoreGate) hasRival() bool {
-	rival := func(w *worker) bool {
-		adopted := w.binding != g.binding && w.key == g.key && w.kind == g.kind && !w.superseded()
-		return !w.finished.isSet() && (w.held.Load() != nil || adopted)
+	for _, s := range g.supervisors {
+		for w := range s.departing { // a run is held before it is adopted
+			adopted := w.binding != g.binding && w.key == g.key && w.kind == g.kind && !w.superseded()
+			if !w.finished.isSet() && (w.held.Load() != nil || adopted) {
+				return true
+			}
+		}
 	}
-	return slices.ContainsFunc(g.supervisors, func(s *supervisor) bool { return s.find(rival) != nil })
+	return false
 }
 
 func (g *restoreGate) awaitRelease(prepares bool) error {

@@ -39,6 +39,8 @@ type supervisor struct {
 	synced   *latch        // the workers have been compared with the control plane's units
 	group    sync.WaitGroup
 
+	departures syncmap.Map // its keys are bindings; see departing
+
 	leftovers []string // the bindings whose directories could not be removed; only supervise uses it
 
 	unknownFields atomic.Bool // a unit has had a field that the runner's Go type lacks, as during an upgrade
@@ -117,12 +119,13 @@ func (s *supervisor) supervise(ctx context.Context) {
 	s.health.begin()
 	defer s.health.end()
 	s.group.Go(func() { _ = s.units.Run(watching) }) // fails only if it runs twice
-	s.sync(ctx, s.byBinding(s.savedUnits()))
+	s.sync(ctx, s.byBinding(s.savedUnits()), nil)
 	if s.units.Wait(ctx) != nil {
 		return
 	}
-	s.sync(ctx, s.byBinding(s.units.List()))    // the workers of ended units only clean up
-	for _, binding := range s.savedBindings() { // it may have ended while the agent was not running
+	listed := s.units.List()
+	s.sync(ctx, s.byBinding(listed), *s.workers.Load()) // the workers of ended units only clean up
+	for _, binding := range s.savedBindings() {         // it may have ended while the agent was not running
 		s.removeUnlessUsed(binding)
 	}
 	s.synced.set()
@@ -141,16 +144,10 @@ func (s *supervisor) supervise(ctx context.Context) {
 		case <-minutes.C: // for a change that arrived just before its worker finished
 			s.removeLeftovers()
 		}
-		bound := s.byBinding(s.units.ByIndex(byEnded, "false"))
-		for binding, w := range *s.workers.Load() {
-			if bound[binding] != nil {
-				continue
-			}
-			if unit, ok := s.units.Get(w.key.Namespace, w.key.Name); ok {
-				bound[s.bindingOf(unit)] = unit
-			}
-		}
-		s.sync(ctx, bound)
+		before := listed
+		listed = s.units.ByIndex(byEnded, "false")
+		bound, checked := s.changedUnits(before, listed)
+		s.sync(ctx, bound, checked)
 		for binding := range s.obsolete.Range {
 			s.obsolete.Delete(binding)
 			s.removeUnlessUsed(binding.(string))
@@ -217,10 +214,11 @@ func (s *supervisor) byBinding(units []kind.Instance) map[string]kind.Instance {
 	return bound
 }
 
-// sync makes the workers match the units that are bound to the agent, which are keyed by binding.
-func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
+// sync passes bound units to their workers, which it starts if necessary. The units of the other workers in checked have vanished. Both
+// are keyed by binding.
+func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance, checked map[string]*worker) {
 	workers := maps.Clone(*s.workers.Load())
-	for binding, w := range workers {
+	for binding, w := range checked {
 		if bound[binding] != nil {
 			continue
 		}
@@ -254,6 +252,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 				defer s.agent.access.addServer()()
 			}
 			w.work()
+			w.markDeparting()
 			if w.unbound.isSet() || w.held.Load() != nil {
 				rungroup.Notify(s.wake)
 			}

@@ -106,6 +106,9 @@ func (w *worker) update(unit kind.Instance) {
 	if !undecodable.Is(unit) {
 		w.decoded.Store(&unit)
 	}
+	if !w.status(unit).is(unitstate.OnAgent) {
+		w.markDeparting()
+	}
 	w.latest.Store(&unit)
 	if cause := stopRequest(unit, w.status(unit)); cause != nil {
 		w.stop(cause)
@@ -125,6 +128,7 @@ func (w *worker) vanish() {
 }
 
 func (w *worker) unbind(cause error) {
+	w.markDeparting()
 	w.unbound.set()
 	w.stop(cause)
 	w.saved.forget()
