@@ -19,8 +19,6 @@ type cache struct {
 	check func(client.Event) (revision int64, err error) // what is wrong with an event
 	wake  chan struct{}                                  // holds a token when there may be something to tell
 
-	indexing sync.Mutex // taken before mu; keeps indices as it is while replace works without mu
-
 	mu       sync.RWMutex
 	objects  ordered.Tree[entry]
 	indices  map[string]*index
@@ -80,24 +78,12 @@ func newCache(check func(client.Event) (int64, error)) *cache {
 // change is one object's change; old is nil for a new object, new for a deleted one.
 type change struct{ old, new kind.Instance }
 
-// addIndex adds an index of the objects that there are, unless the name is taken.
 func (c *cache) addIndex(name string, values func(kind.Instance) []string) {
-	c.indexing.Lock()
-	defer c.indexing.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, ok := c.indices[name]; ok {
-		return
+	if _, ok := c.indices[name]; !ok {
+		c.indices[name] = &index{values, ordered.New(16, entryLess)}
 	}
-
-	ix := &index{values: values, entries: ordered.New(16, entryLess)}
-	ordered.Ascend(c.objects, func(e entry) bool {
-		for _, value := range values(e.obj) {
-			ix.entries.ReplaceOrInsert(entry{value: value, key: e.key, obj: e.obj})
-		}
-		return true
-	})
-	c.indices[name] = ix
 }
 
 // indexFunc returns the function of an index, or nil if there is no such index.
@@ -221,7 +207,7 @@ type indexEntry struct {
 
 func (c *cache) edit(key Key, old, obj kind.Instance) edit {
 	e := edit{key: key, obj: obj}
-	for _, ix := range c.indices {
+	for _, ix := range c.indices { // fixed since Run began
 		var before, after []string
 		if old != nil {
 			before = ix.values(old)

@@ -90,12 +90,9 @@ func (c *ownerCall) list(ctx context.Context, i *informer) ([]kind.Instance, err
 	return objects, nil
 }
 
-// cached returns the owned objects in a cache. The index is built at its first use, so that only kinds that are asked for have one.
+// cached returns the owned objects in a cache.
 func (c *ownerCall) cached(i *informer) []kind.Instance {
-	if i.cache.indexFunc(ownerIndex) == nil {
-		i.cache.addIndex(ownerIndex, ownerKeys)
-	}
-	objects, _ := i.cache.byIndex(ownerIndex, string(c.owner.GetUID()))
+	objects, _ := i.cache.byIndex(dependentsIndex, string(c.owner.GetUID()))
 	return slices.DeleteFunc(objects, func(obj kind.Instance) bool { return !c.owns(obj) })
 }
 

@@ -107,9 +107,6 @@ func (c *cache) apply(t client.EventType, obj kind.Instance) {
 // replace makes the cache hold exactly objs, notes the difference, deletions first, and follows live if that is not nil. The last known state of
 // what was deleted is the one that the cache had. Only the informer's stream calls it, while there is no live one, so nobody else writes.
 func (c *cache) replace(objs []kind.Instance, revision int64, live polled) {
-	c.indexing.Lock()
-	defer c.indexing.Unlock()
-
 	objs = c.setAsideAll(objs)
 	fresh := make(map[Key]struct{}, len(objs))
 	for _, obj := range objs {

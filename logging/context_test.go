@@ -6,7 +6,6 @@ import (
 	"encoding/json/v2"
 	"errors"
 	"log/slog"
-	"os"
 	"testing"
 	"testing/slogtest"
 	"time"
@@ -17,29 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/telemetry/logctx"
 	"github.com/keelson-dev/keelson/logging"
-	"github.com/keelson-dev/keelson/reconcile"
 )
-
-func ExampleFromContext() {
-	handler := slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{ReplaceAttr: withoutTime})
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-
-	// The functions of controller.Define and of an agent.Runner get their logger in the same way.
-	loop, err := reconcile.New("buckets", func(ctx context.Context, _ reconcile.Request[string]) (reconcile.Result, error) {
-		logging.FromContext(ctx).Info("created the bucket", "region", "eu")
-		stop()
-		return reconcile.Result{}, nil
-	}, reconcile.Config{Logger: logging.FromSlog(slog.New(handler))})
-	if err != nil {
-		panic(err)
-	}
-	loop.Enqueue("photos")
-	if err := loop.Run(ctx); err != nil {
-		panic(err)
-	}
-	// Output: level=INFO msg="created the bucket" controller=buckets key=photos region=eu
-}
 
 type tenantKey struct{}
 

@@ -2,6 +2,7 @@ package logging_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"log/slog"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/logging"
+	"github.com/keelson-dev/keelson/reconcile"
 )
 
 func withoutTime(_ []string, a slog.Attr) slog.Attr {
@@ -19,6 +21,27 @@ func withoutTime(_ []string, a slog.Attr) slog.Attr {
 		return slog.Attr{}
 	}
 	return a
+}
+
+func ExampleFromContext() {
+	handler := slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{ReplaceAttr: withoutTime})
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+
+	// The functions of controller.Define and of an agent.Runner get their logger in the same way.
+	loop, err := reconcile.New("buckets", func(ctx context.Context, _ reconcile.Request[string]) (reconcile.Result, error) {
+		logging.FromContext(ctx).Info("created the bucket", "region", "eu")
+		stop()
+		return reconcile.Result{}, nil
+	}, reconcile.Config{Logger: logging.FromSlog(slog.New(handler))})
+	if err != nil {
+		panic(err)
+	}
+	loop.Enqueue("photos")
+	if err := loop.Run(ctx); err != nil {
+		panic(err)
+	}
+	// Output: level=INFO msg="created the bucket" controller=buckets key=photos region=eu
 }
 
 func ExampleFromSlog() {
