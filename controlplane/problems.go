@@ -15,8 +15,8 @@ type Problem struct {
 	// a problem of the cluster.
 	Resource, Namespace, Name string
 
-	// Message describes the problem, and Remedy what to do. Both can contain text from agents and tenants. They name Go fields and
-	// methods, or flags and commands if package cli runs the control plane.
+	// Message describes the problem, and Remedy what to do. Both can contain text from agents and tenants. Remedy names Go fields
+	// and methods, or flags and commands if package cli runs the control plane.
 	Message, Remedy string
 
 	// Ended is zero for a current problem.

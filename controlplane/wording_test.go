@@ -22,6 +22,7 @@ func TestRemediesSuitTheProgram(t *testing.T) {
 	type status struct {
 		Conditions []metav1.Condition `json:"conditions,omitempty"`
 	}
+	const ownText = `cannot run "delete old files": the volumes "cache" and "logs" are busy`
 	sites := kind.Must(kind.Define[struct{}, status]("example.com/v1", "Site"))
 	for name, tc := range map[string]struct {
 		ctx             context.Context
@@ -49,8 +50,8 @@ func TestRemediesSuitTheProgram(t *testing.T) {
 				require.NoError(t, err)
 				site = sites.Copy(site)
 				site.Status.Conditions = []metav1.Condition{
-					{Type: "Stalled", Status: metav1.ConditionTrue, Reason: "Broken", LastTransitionTime: metav1.Now()},
-					{Type: "Ready", Status: metav1.ConditionFalse, Reason: "Broken", LastTransitionTime: metav1.Now()},
+					{Type: "Stalled", Status: metav1.ConditionTrue, Reason: "Broken", Message: ownText, LastTransitionTime: metav1.Now()},
+					{Type: "Ready", Status: metav1.ConditionFalse, Reason: "Broken", Message: ownText, LastTransitionTime: metav1.Now()},
 				}
 				_, err = client.For(cp.Client(), sites).UpdateStatus(ctx, site)
 				require.NoError(t, err)
@@ -64,6 +65,12 @@ func TestRemediesSuitTheProgram(t *testing.T) {
 				begun := logs.FilterMessage("a problem has begun").FilterField(zap.String("cause", "ObjectUnhealthy")).All()
 				require.Len(t, begun, 1)
 				require.Contains(t, begun[0].ContextMap()["remedy"], tc.logged)
+
+				// A message quotes users, whose text only looks like a command.
+				require.Contains(t, begun[0].ContextMap()["problem"], ownText)
+				at = slices.IndexFunc(current, func(p controlplane.Problem) bool { return p.Cause == "ObjectUnhealthy" })
+				require.NotEqual(t, -1, at, current)
+				require.Contains(t, current[at].Message, ownText)
 			})
 		})
 	}

@@ -29,7 +29,7 @@ func (c *Core) Problems(ctx context.Context) (current, ended []Problem, _ error)
 			to = append(to, Problem{
 				Cause: p.Cause, Severity: string(p.Severity),
 				Resource: p.Object.Resource, Namespace: p.Object.Namespace, Name: p.Object.Name,
-				Message: c.Wording().Text(p.Message), Remedy: c.Wording().Text(p.Remedy), Since: p.Since, Ended: p.Ended,
+				Message: p.Message, Remedy: c.Wording().Text(p.Remedy), Since: p.Since, Ended: p.Ended,
 			})
 		}
 		return to

@@ -25,7 +25,7 @@ const (
 // announcer logs the beginnings and ends of problems, and records them as events.
 type announcer struct {
 	log    *zap.Logger
-	style  wording.Style // of the log; events have other readers
+	style  wording.Style // of the remedies in the log
 	event  func(obj kind.Instance, eventType, reason, message string, args ...any)
 	target func(adminapi.ProblemObject) kind.Instance
 
@@ -107,22 +107,22 @@ func (e *entry) text() string {
 	return e.Message
 }
 
-func (e *entry) fields(style wording.Style) []zap.Field {
+func (e *entry) fields() []zap.Field {
 	return []zap.Field{
 		zap.String("cause", e.Cause), zap.String("severity", string(e.Severity)), zap.Stringer("object", e.Object),
-		zap.String("problem", style.Text(e.Message)), zap.Time("since", e.Since),
+		zap.String("problem", e.Message), zap.Time("since", e.Since),
 	}
 }
 
 func (a *announcer) announceBeginning(e *entry) {
-	a.log.Warn("a problem has begun", append(e.fields(a.style), zap.String("remedy", a.style.Text(e.Remedy)))...)
+	a.log.Warn("a problem has begun", append(e.fields(), zap.String("remedy", a.style.Text(e.Remedy)))...)
 	a.event(a.target(e.Object), corev1.EventTypeWarning, adminapi.ProblemBegan, "%s since %s: %s", e.Cause, timestamp(e.Since), e.text())
 }
 
 func (a *announcer) announceEnd(e *entry) {
 	lasted := e.Ended.Sub(e.Since).Round(time.Second)
 	// The end has the level of the beginning, or a log with the default level would show a problem that never ends.
-	a.log.Warn("a problem has ended", append(e.fields(a.style), zap.Stringer("lasted", lasted))...)
+	a.log.Warn("a problem has ended", append(e.fields(), zap.Stringer("lasted", lasted))...)
 	a.event(a.target(e.Object), corev1.EventTypeNormal, "ProblemEnded", "%s after %s: %s", e.Cause, lasted, e.text())
 }
 
