@@ -15,7 +15,7 @@ const removedKeys = "/keelson/members/removed/"
 
 // ErrRemoved is the Refusal of a replica at such an address.
 const ErrRemoved = Refusal(`an operator has removed the member at this address, so the secret does not let it back: start it once with ` +
-	`CAHash and a Token from MemberToken, or with the output of "token create member"`)
+	`CAHash and a Token from MemberToken or "token create member"`)
 
 func removedKey(address string) []byte { return []byte(removedKeys + address) }
 
