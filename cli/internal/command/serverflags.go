@@ -158,7 +158,7 @@ func (s *server) completeSecret() error {
 		return nil
 	}
 	if len(join.Servers) == 0 {
-		return errors.New("the cluster's secret needs --join, with the URL of each member including this one")
+		return errors.New("the cluster's secret needs --join, with the URL of each member including this one, and --data-dir")
 	}
 	if _, err := clustersecret.ParseCredentials(join.Token); err == nil { // for an agent that shares this environment
 		join.Token = ""
