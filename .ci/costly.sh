@@ -4,6 +4,7 @@
 costly='ASlowlyReturningFleet.*|ALargeFleetKeepsTime.*|ALargeFleetWaitsLonger.*' # agent
 costly+='|LargeArray|ArrayWaitsForItsArchive' # internal/tests/sets
 costly+='|SecretRotatesUnderTraffic|SecretAfterADisaster|SecretIsAdopted|CredentialOutlastsTheCA' # internal/tests/outages
+costly+='|SecretGrowsOnlyWithALongerList|SecretReplacesNoRunningMember'
 costly+='|ADayInVirtualTime|PostgresMoves' # internal/tests/e2e
 costly+='|AcceptedRaceDoesNotFailByChance|SearchWithFewRunsRepeats' # controller/controllertest
 costly+='|InputsAreLearnedFromTheCode|BugsOfPlacementAreFound' # controller/controllertest/managertest

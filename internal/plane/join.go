@@ -42,6 +42,14 @@ func (j *JoinConfig) canAsk() bool { return len(j.Servers) > 0 && (j.Secret != "
 
 func (j *JoinConfig) hasToken() bool { return j.CAHash != "" && j.Token != "" }
 
+// foundsAlone reports whether an empty DataDir becomes a cluster without asking another machine. See loadMembership.
+func (j *JoinConfig) foundsAlone() bool {
+	if j.Secret != "" {
+		return len(j.Servers) == 1
+	}
+	return !j.joins() && j.Name == ""
+}
+
 func (j *JoinConfig) isSet() bool {
 	return j.joins() || j.Name != "" || j.Address != "" || j.Dial != nil
 }

@@ -97,7 +97,7 @@ func (c *Core) startReplica(ctx context.Context, state *membership.State) (err e
 	}
 
 	var former string
-	if state != nil {
+	if accepted { // any other state may be a copy of another replica's
 		former = state.Address
 	}
 	if j.Address, err = replica.Locate(ctx, former); err != nil {

@@ -93,9 +93,7 @@ func (c *Core) storeConfig() (store.Config, error) {
 	if len(c.cfg.Agents) > 0 {
 		cfg.ClientURLs = []string{membership.LevelURL()}
 	}
-	j := &c.cfg.Join
-	isFounder := c.cfg.Member == nil && c.cfg.DataDir != "" && !j.joins() && j.Name == ""
-	if isFounder { // see loadMembership
+	if c.cfg.Member == nil && c.cfg.DataDir != "" && c.cfg.Join.foundsAlone() {
 		cfg.ClientURLs = append(cfg.ClientURLs, membership.FounderURL)
 	}
 	cfg.ClientURLs = append(cfg.ClientURLs, c.kindsURL)

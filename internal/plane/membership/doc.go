@@ -15,7 +15,7 @@
 // random name before it reports one. So a name stands for one disk, and a replica that has lost its disk has another. Then:
 //
 //   - If a member serves a cluster, the replica joins it as above. Any voter at its address is removed first, by a quorum of the others,
-//     unless an operator has removed that member: then only a token lets the replica in.
+//     once the leader no longer hears from it. If an operator has removed that member, only a token lets the replica in.
 //   - If all listed replicas report the same list and no data, the one at the first address writes a charter: a new peer CA, and
 //     everyone's names. The others copy it from any replica that has it. They open their stores as the founders of one Raft cluster.
 //   - Otherwise it waits.

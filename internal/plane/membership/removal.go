@@ -41,8 +41,8 @@ func Readmit(ctx context.Context, s *store.Store, address string) error {
 	return err
 }
 
-// Vacate makes room for a replica that is known to be at its address. A voter with another name at that address has lost its disk, so a
-// quorum of the others removes it. Vacate returns that voter's name, or "".
+// Vacate makes room for a replica that is known to be at its address. A silent voter with another name at that address has lost its disk,
+// so a quorum of the others removes it. Vacate returns that voter's name, or "".
 func Vacate(ctx context.Context, s *store.Store, req Request) (replaced string, _ error) {
 	members, err := s.Members(ctx)
 	if err != nil {
@@ -51,6 +51,9 @@ func Vacate(ctx context.Context, s *store.Store, req Request) (replaced string, 
 	for _, m := range members {
 		if !m.Voter || m.Addr != req.Address || m.Name == req.Name {
 			continue
+		}
+		if m.Known { // it is moving, or the address leads to two machines; after a real loss, this ends within seconds
+			return "", fmt.Errorf("%s is listed at %s, and still runs: stop it, or give each member an address of its own", m.Name, m.Addr)
 		}
 		if err := s.RemoveMember(ctx, m.Name); err != nil { // no Refusal: the others may be back soon
 			return "", fmt.Errorf("cannot remove %s, which was at %s: %w", m.Name, m.Addr, err)

@@ -230,9 +230,14 @@ func (r *Replica) save(state *State) error {
 	return nil
 }
 
-// Confirm returns an error unless the replica that asks to join is the one at the address that it names.
+// Confirm returns an error unless this member may admit others, and the replica that asks to join is the one at the address that it names.
 func (r *Replica) Confirm(ctx context.Context, req Request) error {
 	self, _ := r.snapshot()
+	if len(self.Servers) == 1 {
+		return errors.New("this member lists only itself, and would found a second cluster if it lost its disk: " +
+			"restart it with all members in Servers")
+	}
+
 	switch there := r.ask(ctx, self, req.Address); {
 	case there.err != nil:
 		return fmt.Errorf("this member cannot reach %s: %w", req.Address, there.err)
