@@ -40,7 +40,9 @@ func (h handler) with(attrs []slog.Attr) handler {
 	return h
 }
 
-func (h handler) WithGroup(name string) slog.Handler {
+func (h handler) WithGroup(name string) slog.Handler { return h.withGroup(name) }
+
+func (h handler) withGroup(name string) handler {
 	if name == "" {
 		return h
 	}

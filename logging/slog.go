@@ -40,7 +40,13 @@ func (c slogCore) Enabled(level zapcore.Level) bool {
 
 func (c slogCore) With(fields []zap.Field) zapcore.Core {
 	c.handler.ctx = c.handler.orOwn(logctx.Of(fields))
-	return slogCore{c.handler.with(attributes(fields))}
+
+	// A namespace stays open for the fields of later calls.
+	at := slices.IndexFunc(fields, func(field zap.Field) bool { return field.Type == zapcore.NamespaceType })
+	if at < 0 {
+		return slogCore{c.handler.with(attributes(fields))}
+	}
+	return slogCore{c.handler.with(attributes(fields[:at])).withGroup(fields[at].Key)}.With(fields[at+1:])
 }
 
 func (c slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {

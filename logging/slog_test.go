@@ -42,6 +42,16 @@ level=ERROR msg=impossible n=1
 `, out.String())
 }
 
+func TestNamespaceStaysOpen(t *testing.T) {
+	var out bytes.Buffer
+	logger := logging.FromSlog(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{ReplaceAttr: withoutTime})))
+	logger.With(zap.Namespace("app")).Info("empty", zap.Int("n", 1))
+	logger.With(zap.Int("n", 1), zap.Namespace("a"), zap.Int("n", 2), zap.Namespace("b")).With(zap.Int("n", 3)).Info("deep", zap.Int("m", 4))
+	require.Equal(t, `level=INFO msg=empty app.n=1
+level=INFO msg=deep n=1 a.n=2 a.b.n=3 a.b.m=4
+`, out.String())
+}
+
 func TestSourceIsTheCaller(t *testing.T) {
 	var out bytes.Buffer
 	logging.FromSlog(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{AddSource: true}))).Info("here")
