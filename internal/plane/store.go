@@ -94,7 +94,9 @@ func (c *Core) storeConfig() (store.Config, error) {
 		cfg.ClientURLs = []string{membership.LevelURL()}
 	}
 	j := &c.cfg.Join
-	isFounder := c.cfg.Member == nil && c.cfg.DataDir != "" && !j.joins() && j.Name == ""
+	listedAlone := j.Secret != "" && len(j.Servers) == 1
+	asksNobody := listedAlone || (!j.joins() && j.Name == "")
+	isFounder := c.cfg.Member == nil && c.cfg.DataDir != "" && asksNobody
 	if isFounder { // see loadMembership
 		cfg.ClientURLs = append(cfg.ClientURLs, membership.FounderURL)
 	}

@@ -25,6 +25,10 @@ const ReportPath = "/keelson/v1/replica"
 const (
 	askTimeout = 10 * time.Second
 
+	// addressSamples is how often a replica that is listed alone asks its own address. A random choice of two then goes unnoticed once in
+	// 65,536 starts.
+	addressSamples = 16
+
 	// The pause between two surveys grows from the first of these to the second.
 	minSurveyPause = 100 * time.Millisecond
 	maxSurveyPause = 2 * time.Second
@@ -178,6 +182,10 @@ func (r *Replica) advance(ctx context.Context, state *State) (wait, err error) {
 	case next.adopt != nil:
 		return r.found(state, next.adopt, proposer)
 	case next.propose != nil:
+		if len(others) == 0 && r.sharesAddress(ctx, self) {
+			return nil, fmt.Errorf("%s also leads to another control plane, and each would found a cluster of its own: "+
+				"list one address of each member in Servers, and no load balancer or name that they share", self.Address)
+		}
 		ca, err := NewCA()
 		if err != nil {
 			return nil, err
@@ -188,6 +196,20 @@ func (r *Replica) advance(ctx context.Context, state *State) (wait, err error) {
 	default:
 		return next.wait, nil
 	}
+}
+
+// sharesAddress reports whether another replica responds at this one's address, as behind a load balancer or round-robin DNS. With a longer
+// list, the others' reports show that. It asks in turn, since concurrent lookups of a name share one result.
+func (r *Replica) sharesAddress(ctx context.Context, self report) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout) // it may be unable to reach itself
+	defer cancel()
+	for range addressSamples {
+		there := r.ask(ctx, report{}, self.Address) // with its own report, it would count as a proposer that has just started
+		if there.err == nil && there.Instance != self.Instance {
+			return true
+		}
+	}
+	return false
 }
 
 // found makes this replica a founder. proposer is the value of that field from before the survey.
