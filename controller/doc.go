@@ -19,7 +19,8 @@
 //		controller.For(kind.ReplicaSet), controller.Owns(kind.Pod, kind.ReplicaSet))
 //	err = m.Run(ctx)
 //
-// [Finalize] manages a finalizer, [SetCondition] a condition, and [Own] an owner reference; client.Typed.CreateOrUpdate writes a child.
+// [Finalize] manages a finalizer, [SetCondition] a condition, and [Own] an owner reference; client.Typed.CreateOrUpdate writes a child,
+// and [ListOwned] lists the children.
 //
 // # Ordering and concurrency
 //

@@ -35,8 +35,8 @@ type Config struct {
 	// Backups takes backups at regular intervals. The zero value means none.
 	Backups BackupSchedule
 
-	// Join makes this an additional control plane of a running cluster, with a token from ControlPlane.MemberToken. The zero value means
-	// that it is the first, or has joined before.
+	// Join makes this one of several control planes: all start from one secret, or it joins a running cluster with a token from
+	// ControlPlane.MemberToken. The zero value means that it is the first, or has joined by token before.
 	Join JoinConfig
 
 	// Member is the alternative to Join for control planes whose addresses and certificates you manage yourself. Nil means none.

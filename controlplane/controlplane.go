@@ -132,8 +132,8 @@ func (c *ControlPlane) Kinds() *kind.Set { return coreOf(c).ServedKinds() }
 func (c *ControlPlane) Ready(ctx context.Context) error { return coreOf(c).Ready(ctx) }
 
 // Health reports what is wrong with a running control plane: a store without a leader or out of space, and built-in objects
-// that cannot be written. It returns nil if nothing is wrong, and ErrStopped once Run has returned. It does not wait, and reports
-// nothing about workloads. The same errors go to Config.Logger.
+// that cannot be written. It returns nil only from Ready on, so it suits a readiness probe, and ErrStopped once Run has returned. It does
+// not wait, and reports nothing about workloads. The same failures go to Config.Logger.
 func (c *ControlPlane) Health() error { return coreOf(c).Wording().Error(coreOf(c).Health()) }
 
 // Client returns the administrator's client, in this process. Requests wait until the control plane is ready.

@@ -199,6 +199,11 @@ func (c *Core) Health() error {
 	if rungroup.IsClosed(c.stopped) {
 		return c.ended()
 	}
+	return cmp.Or(c.failing(), c.checkStarted(context.Background()))
+}
+
+// failing returns the failures that do not end the run.
+func (c *Core) failing() error {
 	return errors.Join(c.replica.Load().Waiting(), c.storeHealth(), c.quotaHealth(), c.misdials.health(), c.Failures.Err())
 }
 

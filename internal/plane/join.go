@@ -135,8 +135,8 @@ func (c *Core) loadMembership(ctx context.Context) error {
 	}
 	switch {
 	case state.CA == "" && !j.canAsk():
-		return errors.New("Join: without Secret, Servers, CAHash and Token are all required until a cluster has accepted this " +
-			"control plane; to give up an unfinished join, empty DataDir")
+		return errors.New("Join: Secret is empty: set it, or join by token, for which Servers, CAHash and Token are all required until a " +
+			"cluster has accepted this control plane; to give up an unfinished join, empty DataDir")
 	case state.CA == "":
 		state.Name = cmp.Or(j.Name, state.Name)
 	case j.Name != "" && j.Name != state.Name:

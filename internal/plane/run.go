@@ -70,10 +70,12 @@ func (c *Core) BecomeReady(ctx context.Context) error {
 	if err := c.finishJoin(ctx); err != nil {
 		return fmt.Errorf("Join: %w", err)
 	}
+	c.awaitNoOtherCluster(ctx)
 	if ctx.Err() == nil {
 		close(c.ready)
 		if replica := c.replica.Load(); replica != nil {
 			replica.Serving(c.Store.Position().ClusterID)
+			c.newGroup(ctx).Go("replicas", c.compareReplicas)
 		}
 		if c.Dir != "" {
 			c.newGroup(ctx).Go("key rotation", c.keys.Run)

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/plane/adminapi"
 	"github.com/keelson-dev/keelson/internal/plane/backup"
 	"github.com/keelson-dev/keelson/internal/plane/membership"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -33,6 +34,10 @@ const (
 
 	// maxSecretConnections bounds the connections on which the secret is proved. Each carries one short request.
 	maxSecretConnections = 256
+
+	// A replica compares its secret and its cluster with the others' at the first of these intervals, or the second while they differ.
+	comparisonInterval   = time.Minute
+	disagreementInterval = 5 * time.Second
 )
 
 // addresses returns the hosts and ports of Servers, which checkJoin has validated.
@@ -120,6 +125,38 @@ func (c *Core) checkStoreIsKept(state *membership.State) error {
 	return nil
 }
 
+// awaitNoOtherCluster keeps a replica that is a cluster by itself from serving beside the cluster of the others. A member of a larger
+// cluster does not ask first, since a peer that hangs would delay each of its starts.
+func (c *Core) awaitNoOtherCluster(ctx context.Context) {
+	replica := c.replica.Load()
+	if replica == nil {
+		return
+	}
+	if status, err := c.Store.Status(ctx); err == nil && len(status.Members) <= 1 {
+		_ = replica.AwaitNoOtherCluster(ctx, c.Store.Position().ClusterID) // it fails only when ctx ends
+	}
+}
+
+// compareReplicas reports whether this replica differs from the others in its cluster or its secret, until ctx ends.
+func (c *Core) compareReplicas(ctx context.Context) error {
+	for {
+		agreement := c.replica.Load().Compare(ctx, c.Store.Position().ClusterID)
+		if ctx.Err() != nil {
+			return nil
+		}
+		c.Failures.Report(adminapi.MisdialProblem, agreement.ClusterError())
+		c.Failures.Report("secret", agreement.SecretError())
+
+		pause := comparisonInterval
+		if agreement.ClusterError() != nil || agreement.SecretError() != nil {
+			pause = disagreementInterval
+		}
+		if !rungroup.Sleep(ctx, pause) {
+			return nil
+		}
+	}
+}
+
 // serveSecret serves the connections on which the secret is proved, until the control plane stops.
 func (c *Core) serveSecret(ctx context.Context) error {
 	if err := c.openListener(ctx); err != nil {
@@ -151,6 +188,8 @@ func (c *Core) serveSecretRequest(w http.ResponseWriter, r *http.Request) {
 		c.replica.Load().ServeHTTP(w, r)
 	case !rungroup.IsClosed(c.ready):
 		http.Error(w, "it is not ready yet", http.StatusServiceUnavailable)
+	case c.Failures.Of(adminapi.MisdialProblem) != nil: // agents and replicas then try the next address
+		http.Error(w, "it is not in the cluster of the other listed members", http.StatusServiceUnavailable)
 	case member && r.URL.Path == membership.Path:
 		membership.ServeJoin(w, r, c.admitReplica, c.log.Named("members"))
 	case member || !c.Credentials.ServeTrust(w, r):

@@ -39,7 +39,7 @@ func (c *Core) newServices() {
 		Store: c.Store, Client: self, Credentials: c.Credentials, Pools: c.agents, Enrollments: c.enrollments, Gateways: c.gateways,
 		Logger: c.log.Named("problems"), Metrics: c.Metrics,
 		Served: c.Server.Kinds, Judged: c.judgedKinds, Quorum: c.Server.Quorum,
-		Health: c.Health, Backups: c.backups.status.Load,
+		Health: c.failing, Backups: c.backups.status.Load,
 		OnDemand: c.Transient != nil, Alerts: c.alerts, Replicated: c.replicated,
 		OwnHealth: func() error { return errors.Join(c.misdials.health(), c.Failures.Err()) },
 		Keeper:    func() *problems.Keeper { return c.term.Load().problems },

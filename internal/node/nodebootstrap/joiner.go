@@ -90,6 +90,9 @@ func (c *Config) Validate() error {
 	if c.HasCredential() {
 		return c.validateCredential()
 	}
+	if c.Joiner.AcceptsCredential && c.CAHash == "" && c.Token == "" {
+		return errors.New("Token and CAHash are empty: set Token to the agents' credential, or set CAHash to join with a token")
+	}
 	text, ok := strings.CutPrefix(c.CAHash, "sha256:")
 	if sum, err := hex.DecodeString(text); !ok || err != nil || len(sum) != 32 {
 		return fmt.Errorf("CAHash: %q, want sha256: and 64 hexadecimal digits, as Cluster.CAHash returns", c.CAHash)

@@ -177,7 +177,7 @@ func (r *Replica) Settle(ctx context.Context, state *State) (*State, error) {
 // advance asks the others once, and takes the step that follows from their answers.
 func (r *Replica) advance(ctx context.Context, state *State) (wait, err error) {
 	self, proposer := r.snapshot()
-	others := slices.DeleteFunc(slices.Clone(self.Servers), func(address string) bool { return address == self.Address })
+	others := self.others()
 	switch next := decide(self, r.survey(ctx, self, others, func(answer) {})); {
 	case next.adopt != nil:
 		return r.found(state, next.adopt, proposer)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-dev/keelson/internal/certs/clustersecret"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -24,6 +25,11 @@ type report struct {
 
 	// Charter is only in a response to one of its founders.
 	Charter *charter `json:"charter,omitempty"`
+}
+
+// others returns the listed addresses apart from the replica's own.
+func (r report) others() []string {
+	return slices.DeleteFunc(slices.Clone(r.Servers), func(address string) bool { return address == r.Address })
 }
 
 // charter holds what the founders of a cluster must agree on before they open their stores.
@@ -94,6 +100,8 @@ func decide(self report, others []answer) step {
 // obstacle returns why an answer does not allow a new cluster, or nil.
 func obstacle(self report, other answer) error {
 	switch {
+	case errors.Is(other.err, clustersecret.ErrOtherSecret):
+		return fmt.Errorf("waiting for %s, since %w: give all members the same Secret", other.listed, other.err)
 	case other.err != nil:
 		return fmt.Errorf("waiting for %s, since a new cluster needs all of Servers: %w", other.listed, other.err)
 	case other.HasData && self.HasData:

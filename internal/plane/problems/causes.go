@@ -104,8 +104,8 @@ var causes = map[string]cause{
 	MemberBehind:     warning("wait for it; if that lasts, check its disk and network"),
 	MemberWouldFound: notice("add --join with another member's URL to the member's flags, and restart it"),
 	EvenVoters:       notice(`add a member, with "token create member"`),
-	SecondCluster: failure(`if this was a member and has lost its data, stop it, run "member remove" at another member, and join with a ` +
-		"new --data-dir; after a restore, stop the former members"),
+	SecondCluster: failure(`if this was a member and has lost its data, stop it, run "member remove" at another member unless ` +
+		"the members have a secret, and join with a new --data-dir; after a restore, stop the former members"),
 	DiskLow:          warning("free space on the disk of its data directory, or enlarge it"),
 	DiskFull:         failure("free space on the disk of its data directory, or enlarge it"),
 	StorageFull:      failure("delete objects, or give every control plane more memory or a larger --storage-quota"),

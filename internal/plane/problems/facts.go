@@ -145,7 +145,8 @@ func judgeMembers(f *Facts) (all []finding) {
 			if !m.Voter {
 				unhealthy.patience = settleTime // a member that joins is listed before it runs
 			}
-			unhealthy.Remedy += `; if it is permanently lost, run "member remove ` + m.Name + `"`
+			unhealthy.Remedy += `; if it is permanently lost, run "member remove ` + m.Name + `", ` +
+				"unless it has the cluster's secret and will return at its address with an empty data directory"
 			all = append(all, unhealthy)
 		}
 	}

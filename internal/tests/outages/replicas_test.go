@@ -40,6 +40,8 @@ type deployment struct {
 	running map[string]*replica
 	log     *zap.Logger
 	logs    *observer.ObservedLogs
+
+	mayDisagree bool // a replica may report that it differs from the others
 }
 
 // task is a function that runs in the background.
@@ -60,7 +62,7 @@ type replica struct {
 	*task
 }
 
-// inDeployment also checks that nothing has logged a secret or a credential.
+// inDeployment also checks that nothing has logged a secret or a credential, and that no replica has raised a false alarm.
 func inDeployment(t *testing.T, test func(*testing.T, *deployment)) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
@@ -75,6 +77,9 @@ func inDeployment(t *testing.T, test func(*testing.T, *deployment)) {
 					t.Log(line)
 				}
 				require.False(t, clustersecret.Appears(line), line)
+				if !d.mayDisagree {
+					require.NotRegexp(t, "another cluster is at|have another secret", line)
+				}
 			}
 		})
 		test(t, d)
