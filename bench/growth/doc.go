@@ -15,4 +15,10 @@
 // The figures include garbage collection, which comes in bursts, so check a profile before drawing conclusions from a
 // ratio below two. With -profile DIR, the command writes CPU profiles of both measurements for go tool pprof
 // -diff_base.
+//
+// The tests measure further ratios, some in virtual time, which only a test can use:
+//
+//	go -C bench test ./growth -run 'Rest|Page|Admission' -v -full
+//
+// Each figure is the CPU time of the whole process, whose control plane, agents and clients it includes.
 package main
