@@ -150,6 +150,7 @@ func TestKeyRotation(t *testing.T) {
 		p.publish(jose.JSONWebKey{Key: next.Public(), KeyID: "a"})
 		time.Sleep(20 * time.Second)
 		require.True(t, p.accepts(next, "a"), "a new key under an old ID")
+		synctest.Wait() // go-oidc replaces its cached keys just after it has returned them
 		require.False(t, p.accepts(a, "a"))
 	})
 }
