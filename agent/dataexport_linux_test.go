@@ -89,7 +89,7 @@ func TestACopyOnTheNextMachineWithTheNameKeepsItsID(t *testing.T) {
 
 func TestNeitherAMoveNorAnExportStopsARunThatARestoreHolds(t *testing.T) {
 	testenv.Long(t)
-	for name, remedy := range map[string]string{"j": "data continue", "crew-0": "rollout continue"} {
+	for name, remedy := range map[string]string{"j": "use the unit's annotation", "crew-0": "use the set's annotation"} {
 		t.Run(name, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
 				f.writerHost("a")

@@ -29,6 +29,9 @@ func TestKubectl(t *testing.T) {
 	m := newMachine(t)
 	k := m.kubectl()
 	p := m.start("--nodes", "2")
+	for _, node := range []string{"node/node-1", "node/node-2"} { // they register after the API is served
+		k.do("wait", "--for=create", node, "--timeout=60s")
+	}
 	k.do("wait", "--for=condition=Ready", "node", "--all", "--timeout=60s")
 	scripts, err := filepath.Glob("testdata/*.txt")
 	require.NoError(t, err)
