@@ -176,8 +176,9 @@ func TestListAndWatchClosesItsWatch(t *testing.T) {
 				controllertest.Mutate(cp, fleets, "default", "a", func(f *fleet) { f.Spec.Size++ })
 			}
 		}
+		deltas := objects.ListAndWatch(context.Background())
 		require.Panics(t, func() {
-			for range objects.ListAndWatch(context.Background()) {
+			for range deltas {
 				panic(http.ErrAbortHandler)
 			}
 		})

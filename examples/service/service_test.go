@@ -76,7 +76,7 @@ func (d *deployment) subscribe(m *agenttest.Member, tenant string) func(text str
 	r, err := http.NewRequestWithContext(ctx, "GET", "http://service.test/events", nil)
 	require.NoError(d.t, err)
 	r.Header.Set("Authorization", "Bearer "+tenant+"-key")
-	response, err := server.Client().Do(r) //nolint:bodyclose // the cleanup closes it
+	response, err := server.Client().Do(r)
 	require.NoError(d.t, err)
 	d.t.Cleanup(func() { _ = response.Body.Close() })
 
