@@ -130,6 +130,7 @@ func TestEachExampleWithAgentsIsUpgraded(t *testing.T) {
 	for _, e := range examples {
 		listed = append(listed, e.name)
 	}
+	listed = append(listed, "service") // it lacks the commands of package cli, with which docs/upgrades.md is followed
 	require.ElementsMatch(t, slices.Compact(withAgents), listed, "want a row in examples for each example that has agents")
 }
 
