@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/unit/agentapi"
+	"github.com/keelson-dev/keelson/internal/wording"
 )
 
 // releasedJudged is the part of a releasedFleet with a gateway that has joined, a rollout that its reports have shown to be worse, and a
@@ -83,6 +84,9 @@ func (f *releasedFleet) openJudged() {
 	u, t := f.judged(), f.t
 	var saved problemsSnapshot
 	require.NoError(t, json.Unmarshal(u.readFile("judged/problems.json"), &saved))
+	for i, p := range saved.Ended { // the releases have named commands to every program
+		saved.Ended[i].Remedy = wording.Style{}.Text(p.Remedy)
+	}
 	stop := u.startControlPlane(holdAll)
 	before := u.requireSavedSnapshot()
 	require.Subset(t, u.problems().Ended, saved.Ended)

@@ -193,7 +193,7 @@ func TestRetiringACAWaitsForGateways(t *testing.T) {
 		require.NoError(t, rotate("issue"))
 		time.Sleep(time.Minute)
 		require.ErrorContains(t, rotate("retire"), "(gateway, system:gateway:off)")
-		require.ErrorContains(t, rotate("retire"), "delete lease gateway.NAME -n kube-system")
+		require.ErrorContains(t, rotate("retire"), "client.Typed.Delete (lease gateway.NAME, namespace kube-system)")
 		s.deleteGateway("off")
 		renew()
 		require.NoError(t, readMembers(ctx, released))
