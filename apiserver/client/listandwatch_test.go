@@ -176,9 +176,9 @@ func TestListAndWatchClosesItsWatch(t *testing.T) {
 				controllertest.Mutate(cp, fleets, "default", "a", func(f *fleet) { f.Spec.Size++ })
 			}
 		}
-		deltas := objects.ListAndWatch(context.Background())
 		require.Panics(t, func() {
-			for range deltas {
+			for _, err := range objects.ListAndWatch(context.Background()) {
+				require.NoError(t, err)
 				panic(http.ErrAbortHandler)
 			}
 		})
