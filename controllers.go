@@ -72,7 +72,10 @@ func builtinControllers(c *Cluster) []plane.Controller {
 
 // newController describes a controller. own and needs are resources, separated by spaces.
 func newController(name, own, needs string, add func(*controller.Manager) error) plane.Controller {
-	return plane.Controller{Name: name, For: strings.Fields(own), Needs: strings.Fields(needs), Add: func(t *plane.Term) error { return add(t.Manager) }}
+	return plane.Controller{
+		Name: name, For: strings.Fields(own), Needs: strings.Fields(needs),
+		Add: func(t *plane.Term) error { return add(t.Manager) },
+	}
 }
 
 func with[C any](add func(*controller.Manager, C) error, cfg C) func(*controller.Manager) error {

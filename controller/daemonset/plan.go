@@ -58,7 +58,7 @@ func tolerations(spec *corev1.PodSpec) []corev1.Toleration {
 
 // fits tells whether a pod of the template is to run on a node, and whether one that runs there may stay.
 func fits(spec *corev1.PodSpec, tolerated []corev1.Toleration, node *corev1.Node) (run, stay bool) {
-	if spec.NodeName != "" && spec.NodeName != node.Name || !podrules.NodeMatches(spec, node) {
+	if (spec.NodeName != "" && spec.NodeName != node.Name) || !podrules.NodeMatches(spec, node) {
 		return false, false
 	}
 	run, stay = true, true

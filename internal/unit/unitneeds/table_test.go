@@ -47,7 +47,8 @@ func TestTheLatestReleaseKnowsEveryField(t *testing.T) {
 		"Preempts Selector Agent Tolerates Gang GangSize Secrets Suspended Canceled Busy DeletionCost WholeGang Spread Spread.Label " +
 		"Spread.Max Peers Data Data.Keep Data.GiveUpAfter Ports Ports.Name Ports.UDP Ports.Private SleepAfter Timeout WaitTimeout Retry " +
 		"Retry.Limit Retry.ExitCodes Retry.Backoff DrainPeriod Tokens"
-	const advice = "its members and agents would ignore a new field: have the API reject that while one runs, as internal/unit/README.md describes"
+	const advice = "its members and agents would ignore a new field: have the API reject that while one runs, " +
+		"as internal/unit/README.md describes"
 	const resolved = " Ports.Public" // reaches no status and no agent, and that release publishes such a port too
 	require.ElementsMatch(t, strings.Fields(released+resolved), fieldPaths(reflect.TypeFor[agent.Needs](), ""), advice)
 
